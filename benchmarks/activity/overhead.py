@@ -21,7 +21,7 @@ from benchmarks.v3 import calls, h2load
 from benchmarks.v3.caller import call, path_of
 from benchmarks.wrk import Load
 from etcdpy.http.usage.usage import TICK_S
-from etcdpy.pb.base import Request
+from etcdpy.pb.base import V3Request
 from etcdpy.pb.requests import RangeRequest
 from tests.harness.metrics import metrics
 from tests.harness.process import Kind, ServerError
@@ -53,7 +53,7 @@ class _Compared(Server):
         return [sys.executable, "-c", self._program, *super().arguments()[1:]]
 
 
-def _v3(method: str, request: Request) -> Run:
+def _v3(method: str, request: V3Request) -> Run:
     return lambda server, seconds: h2load.run(
         server.client_url + path_of(method), request.encode(), calls.MANY, seconds
     )

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator
 
 from benchmarks.probe import PAUSE_S
 from etcdpy.http.grpc.client_connection import ClientConnection
-from etcdpy.pb.base import Request
+from etcdpy.pb.base import V3Request
 from etcdpy.pb.requests import PutRequest, RangeRequest
 from tests.harness.background import Background
 from tests.harness.blocking_client import BlockingClient
@@ -29,20 +29,20 @@ def client_of(member: Member) -> BlockingClient:
     return BlockingClient([member.client_url], getattr(member, "grpc_tls", None))
 
 
-def call(member: Member, method: str, request: Request) -> bytes:
+def call(member: Member, method: str, request: V3Request) -> bytes:
     """Make one call and return its answer.  Raises: ServerError if it fails."""
     with client_of(member) as client:
         return _call(client, method, request)
 
 
-def _call(client: BlockingClient, method: str, request: Request) -> bytes:
+def _call(client: BlockingClient, method: str, request: V3Request) -> bytes:
     answer = client.call(path_of(method), request.encode(), timeout_s=DEADLINE_S)
     if not answer.status.is_ok:
         raise ServerError(f"{method}: {answer.status.text}")
     return answer.message
 
 
-def pour(member: Member, method: str, requests: Iterable[Request]) -> None:
+def pour(member: Member, method: str, requests: Iterable[V3Request]) -> None:
     """Make many calls, some of them at once, on one connection.  Raises: ServerError."""
     address = ("127.0.0.1", member.client_port)
     connection = ClientConnection("127.0.0.1", is_tls=False)
@@ -71,7 +71,7 @@ def _exchange(connection: ClientConnection, sock: socket.socket) -> int:
 class CallProbe(Background):
     """Makes one small call again and again while the block runs, and keeps how long each took."""
 
-    def __init__(self, member: Member, name: str, method: str, request: Request) -> None:
+    def __init__(self, member: Member, name: str, method: str, request: V3Request) -> None:
         self.name = name
         self.times_ms: list[float] = []
         self.failures = 0

@@ -15,7 +15,7 @@ from benchmarks.v3 import h2load, versions
 from benchmarks.v3.caller import call, path_of, pour
 from benchmarks.wrk import Load
 from etcdpy.mvcc.lease.requests import LeaseGrant
-from etcdpy.pb.base import Request
+from etcdpy.pb.base import V3Request
 from etcdpy.pb.requests import PutRequest, RangeRequest
 from etcdpy.pb.rpc_pb2 import LeaseKeepAliveRequest
 from tests.harness.process import Member
@@ -42,7 +42,7 @@ class Case:
         return f"v3 {self.name}, {self.clients} conn"
 
 
-def again(name: str, clients: int, method: str, request: Request, at_once: int = 1) -> Case:
+def again(name: str, clients: int, method: str, request: V3Request, at_once: int = 1) -> Case:
     """Return the case of one call that is made again and again, `at_once` on a connection."""
 
     def run(url: str, count: int, seconds: int) -> Load:

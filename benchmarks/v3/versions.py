@@ -18,7 +18,7 @@ from benchmarks.settling import BEGUN, wait_for_snapshots
 from benchmarks.starts import seconds_to_health
 from benchmarks.v3 import h2load
 from benchmarks.v3.caller import CallProbe, call, path_of, pour, probing
-from etcdpy.pb.base import Request
+from etcdpy.pb.base import V3Request
 from etcdpy.pb.requests import CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest
 from etcdpy.pb.rpc_pb2 import RangeResponse, StatusResponse
 from etcdpy.pb.txn import TxnRequest
@@ -136,7 +136,7 @@ def write(member: Member, count: int) -> None:
     h2load.make(url, PutRequest(b"last", VALUE).encode(), 64, count)
 
 
-def _one(member: Member, case: str, method: str, request: Request) -> Iterator[Sample]:
+def _one(member: Member, case: str, method: str, request: V3Request) -> Iterator[Sample]:
     print(f"  {case}, {member.kind}", file=sys.stderr, flush=True)
     with PeakMemory(member.pid) as memory, probing(member) as probes:
         began_s = time.perf_counter()
@@ -150,7 +150,7 @@ def _one(member: Member, case: str, method: str, request: Request) -> Iterator[S
     yield Sample(case, "MiB at peak", member.kind, memory.peak_bytes / MIB)
 
 
-def _finish(member: Member, method: str, request: Request) -> None:
+def _finish(member: Member, method: str, request: V3Request) -> None:
     """Make a call and return when its work is done, be it in time for an answer or not."""
     if request is ALL:  # by another process: to take such an answer here would hold up the probes
         assert not h2load.make(member.client_url + path_of(method), ALL.encode(), 1, 1).errors

@@ -1,4 +1,4 @@
-"""`Turns`: the queue for any resource that clients share.
+"""`FairQueue`: the queue for any resource that clients share.
 
 The client that has used the least goes next, and within a client the connection that has used the
 least, because an API server is one client, and so is everything behind one address. One that has
@@ -89,7 +89,7 @@ class _Share(Generic[_T]):
         self._lead += cost if self._is_new_chosen else -cost
 
 
-class Turns(Generic[_T]):
+class FairQueue(Generic[_T]):
     """Items that wait for a resource. After each `pop`, `charge` what the item has used."""
 
     def __init__(self) -> None:

@@ -8,9 +8,9 @@ directories and peer handshakes.
 from typing import Final
 
 #: The v2 API. Releases that predate feature levels are at this level.
-V2: Final = 1
+LEVEL_V2: Final = 1
 #: The v3 API, snapshots of several state machines, and service (non-Raft) messages between members.
-V3: Final = 2
+LEVEL_V3: Final = 2
 #: Users, roles and permissions of the v3 API.
 V3_USERS: Final = 3
 #: Alarms and the quota of the v3 API.
@@ -30,4 +30,4 @@ PEER_PROOFS: Final = 8
 V2_GUARANTEES: Final = 9
 
 LATEST: Final = V2_GUARANTEES
-LEVELS: Final = range(V2, LATEST + 1)
+LEVELS: Final = range(LEVEL_V2, LATEST + 1)

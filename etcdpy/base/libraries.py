@@ -13,12 +13,13 @@ if TYPE_CHECKING:
     import bcrypt
     import google_crc32c
     import yarl
-    from dns import asyncresolver, exception, resolver
+    from dns import asyncresolver, resolver
+    from dns import exception as dns_exception
 else:
     aiohttp = LazyModule("aiohttp")
     asyncresolver = LazyModule("dns.asyncresolver")
     bcrypt = LazyModule("bcrypt")
-    exception = LazyModule("dns.exception")
+    dns_exception = LazyModule("dns.exception")
     google_crc32c = LazyModule("google_crc32c")
     resolver = LazyModule("dns.resolver")
     yarl = LazyModule("yarl")
@@ -27,7 +28,7 @@ __all__ = [
     "aiohttp",
     "asyncresolver",
     "bcrypt",
-    "exception",
+    "dns_exception",
     "google_crc32c",
     "resolver",
     "yarl",

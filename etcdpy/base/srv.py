@@ -16,7 +16,7 @@ from typing import Any
 
 from etcdpy.base.go.addresses import join_host_port
 from etcdpy.base.go.os_errors import describe_error
-from etcdpy.base.libraries import asyncresolver, exception, resolver
+from etcdpy.base.libraries import asyncresolver, dns_exception, resolver
 from etcdpy.base.loops import running_loop
 
 #: Time limit for looking up one name, across all servers and retries.
@@ -70,11 +70,11 @@ async def lookup_srv(service: str, domain: str) -> list[Record]:
         response = await client.resolve(name, "SRV", search=True)
     except (resolver.NXDOMAIN, resolver.NoAnswer) as error:
         raise _lookup_error(name, client, _NO_SUCH_HOST) from error
-    except exception.Timeout as error:
+    except dns_exception.Timeout as error:
         raise _lookup_error(name, client, "i/o timeout") from error
     except resolver.NoNameservers as error:
         raise _lookup_error(name, client, "server misbehaving") from error
-    except (exception.DNSException, OSError, UnicodeError) as error:
+    except (dns_exception.DNSException, OSError, UnicodeError) as error:
         raise _lookup_error(name, client, describe_error(error)) from error
     assert response.rrset is not None  # or NoAnswer would have been raised
     found: list[Any] = response.rrset.processing_order()
@@ -112,7 +112,7 @@ def _system_resolver() -> "asyncresolver.Resolver":
     """Return a resolver with the system's settings, which are reread on each call."""
     try:
         return asyncresolver.Resolver()
-    except exception.DNSException:  # `/etc/resolv.conf` is missing or lists no server
+    except dns_exception.DNSException:  # `/etc/resolv.conf` is missing or lists no server
         local = asyncresolver.Resolver(configure=False)
         local.nameservers = [DEFAULT_SERVER]
         return local

@@ -15,7 +15,7 @@ from etcdpy.client.coordination.leases import AsyncLease, Lease
 from etcdpy.client.results import TxnResult, decode_txn
 from etcdpy.pb import requests
 from etcdpy.pb import txn as messages
-from etcdpy.pb.base import KeyRangeRequest, Request
+from etcdpy.pb.base import KeyRangeRequest, V3Request
 from etcdpy.pb.interval import NO_END
 from etcdpy.pb.requests import EQUAL, GREATER, LESS, NOT_EQUAL, TARGET_LEASE, TARGET_VALUE
 
@@ -165,13 +165,13 @@ class Operation:
 
     __slots__ = ("_request",)
 
-    _request: Request
+    _request: V3Request
 
     def __init__(self) -> None:
         raise TypeError("Operation is only a base class; use Get, Put, Delete or Txn")
 
     @classmethod
-    def _of(cls, request: Request) -> Self:
+    def _of(cls, request: V3Request) -> Self:
         operation = cls.__new__(cls)
         operation._request = request
         return operation
@@ -276,7 +276,7 @@ def _items(given: object, name: str, kind: type[T], expected: str) -> list[T]:
     return items
 
 
-def _is_read_only(request: Request | None) -> bool:
+def _is_read_only(request: V3Request | None) -> bool:
     if isinstance(request, messages.TxnRequest):
         return all(map(_is_read_only, request.success + request.failure))
     return isinstance(request, requests.RangeRequest)
@@ -291,7 +291,7 @@ def _describe(name: str, span: kv.Span) -> str:
     return f"{name}.range({key!r}, {None if end == NO_END else end!r})"
 
 
-def _describe_request(request: Request | None) -> str:
+def _describe_request(request: V3Request | None) -> str:
     if isinstance(request, requests.PutRequest):
         lease = f", lease={request.lease}" if request.lease else ""
         return f"Put({request.key!r}, {request.value!r}{lease})"

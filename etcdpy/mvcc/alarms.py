@@ -15,7 +15,7 @@ from etcdpy.base.go.gotext import go_value
 from etcdpy.base.levels import V3_ENGINE
 from etcdpy.mvcc.lease.requests import LeaseGrant, LeaseRevoke
 from etcdpy.pb import field_numbers, tags
-from etcdpy.pb.base import Request
+from etcdpy.pb.base import V3Request
 from etcdpy.pb.errors import CORRUPT_CLUSTER, NO_SPACE, V3Error
 from etcdpy.pb.requests import CompactionRequest, DeleteRangeRequest, PutRequest
 from etcdpy.pb.txn import TxnRequest
@@ -37,7 +37,7 @@ def format_alarm(alarm: tuple[int, int]) -> str:
     return f"memberID:{member} alarm:{ALARM_NAMES.get(kind, kind)} "
 
 
-class AlarmRequest(Request):
+class AlarmRequest(V3Request):
     """A request to activate or deactivate an alarm."""
 
     __slots__ = ("is_automatic", "is_on", "kind", "member")
@@ -139,7 +139,7 @@ class Alarms:
         """Return the active alarms of one kind, sorted; `NO_ALARM` selects all kinds."""
         return sorted(alarm for alarm in self.active if kind in (NO_ALARM, alarm[0]))
 
-    def check(self, request: Request) -> None:
+    def check(self, request: V3Request) -> None:
         """Raise V3Error if an active alarm forbids the request."""
         if self.find(CORRUPT) and isinstance(request, _CHANGES):
             raise V3Error(CORRUPT_CLUSTER)
@@ -157,7 +157,7 @@ _CHANGES: Final = (
 )
 
 
-def needs_space(request: Request | None) -> bool:
+def needs_space(request: V3Request | None) -> bool:
     """Return whether a request can grow the store, in any branch of its transactions."""
     if isinstance(request, TxnRequest):
         return any(map(needs_space, (*request.success, *request.failure)))

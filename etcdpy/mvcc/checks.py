@@ -9,7 +9,7 @@ from bisect import bisect_left
 from collections.abc import Sequence
 
 from etcdpy.mvcc.lease.requests import TTL_MAX_S, LeaseGrant
-from etcdpy.pb.base import KeyRangeRequest, Request
+from etcdpy.pb.base import KeyRangeRequest, V3Request
 from etcdpy.pb.errors import (
     DUPLICATE_KEY,
     KEY_NOT_FOUND,
@@ -22,11 +22,11 @@ from etcdpy.pb.errors import (
 )
 from etcdpy.pb.interval import KeyInterval
 from etcdpy.pb.requests import DeleteRangeRequest, PutRequest, RangeRequest
-from etcdpy.pb.single_key import KeyWrite
+from etcdpy.pb.single_key import SingleKeyTxn
 from etcdpy.pb.txn import TxnRequest
 
 
-def check_request(request: Request | None, operations_max: int) -> None:
+def check_request(request: V3Request | None, operations_max: int) -> None:
     """Raise V3Error if the request is invalid.
 
     `operations_max` limits the number of operations in a transaction.
@@ -38,7 +38,7 @@ def check_request(request: Request | None, operations_max: int) -> None:
             raise V3Error(VALUE_PROVIDED)
         if request.ignore_lease and request.lease:
             raise V3Error(LEASE_PROVIDED)
-    elif isinstance(request, KeyWrite):
+    elif isinstance(request, SingleKeyTxn):
         if operations_max < 1:
             raise V3Error(TOO_MANY_OPERATIONS)
         check_request(request.operation, 0)
@@ -70,7 +70,7 @@ def _check_operations(request: TxnRequest, operations_max: int) -> None:
             check_request(operation, 0)
 
 
-def _check_duplicates(branch: list[Request | None]) -> None:
+def _check_duplicates(branch: list[V3Request | None]) -> None:
     """Reject a branch that writes a key twice. A single simple write needs no check."""
     has_write = False
     for operation in branch:
@@ -123,7 +123,7 @@ class BranchWrites:
         return index < len(self._lows) and self._lows[index] <= key
 
 
-def _collect_writes(branch: Sequence[Request | None]) -> BranchWrites:
+def _collect_writes(branch: Sequence[V3Request | None]) -> BranchWrites:
     """Return the keys and ranges that a branch writes, including all nested branches.
 
     Raises: V3Error if a key is written twice and one of the writes is a put. A put in one nested

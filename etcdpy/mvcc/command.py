@@ -19,9 +19,9 @@ from etcdpy.mvcc.lease.requests import (
     read_lease_grant,
     read_lease_revoke,
 )
-from etcdpy.pb.base import Request
+from etcdpy.pb.base import V3Request
 from etcdpy.pb.requests import read_compaction, read_delete_range, read_put
-from etcdpy.pb.single_key import KeyWrite, maybe_read_put, maybe_read_txn
+from etcdpy.pb.single_key import SingleKeyTxn, maybe_read_put, maybe_read_txn
 from etcdpy.pb.txn import read_txn
 from etcdpy.pb.wire import read_varint, varint
 
@@ -35,7 +35,7 @@ LEASE_CHECKPOINT: Final = 7
 USERS: Final = 8
 ALARM: Final = 9
 
-_READERS: Final[Mapping[int, Callable[[bytes], Request]]] = {
+_READERS: Final[Mapping[int, Callable[[bytes], V3Request]]] = {
     PUT: read_put,
     DELETE_RANGE: read_delete_range,
     TXN: read_txn,
@@ -55,8 +55,8 @@ _HEADS: Final = {kind: varint(kind) + _ANONYMOUS for kind in _READERS}
 class Command:
     """A request that changes the store, with the user who sent it.
 
-    `decoded` is either `request` or a `KeyWrite`. It never changes, so reading a command does not
-    affect how it is applied.
+    `decoded` is either `request` or a `SingleKeyTxn`. It never changes, so reading a command does
+    not affect how it is applied.
     """
 
     __slots__ = ("auth_revision", "decoded", "kind", "message", "user")
@@ -64,7 +64,7 @@ class Command:
     def __init__(
         self,
         kind: int,
-        request: Request,
+        request: V3Request,
         message: bytes | None = None,
         user: bytes = b"",
         auth_revision: int = 0,
@@ -79,10 +79,10 @@ class Command:
         self.auth_revision = auth_revision
 
     @property
-    def request(self) -> Request:
+    def request(self) -> V3Request:
         """The request in its general form."""
         decoded = self.decoded
-        return decoded.expand() if isinstance(decoded, KeyWrite) else decoded
+        return decoded.expand() if isinstance(decoded, SingleKeyTxn) else decoded
 
     def encode(self) -> bytes:
         """Return the command as it is stored in the log."""
@@ -107,7 +107,7 @@ def decode(data: bytes) -> Command:
         if end > len(data):
             raise ValueError("the command is truncated")
         message, user = data[end:], data[begin:end]
-    request: Request | None = None
+    request: V3Request | None = None
     if kind == TXN:
         request = maybe_read_txn(message)
     elif kind == PUT:

@@ -13,7 +13,7 @@ from etcdpy.mvcc.engine.stubs import REFERENCE, is_loaded
 from etcdpy.mvcc.fetching import load_metadata, load_value
 from etcdpy.mvcc.store import Store
 from etcdpy.mvcc.work_budget import BYTES_PER_KEY, Work, WorkBudget
-from etcdpy.pb.base import Request
+from etcdpy.pb.base import V3Request
 from etcdpy.pb.requests import (
     EQUAL,
     GREATER,
@@ -37,7 +37,7 @@ class TxnBranch:
 
     __slots__ = ("compared_count", "nested", "operations", "succeeded")
 
-    def __init__(self, succeeded: bool, operations: Sequence[Request | None]) -> None:
+    def __init__(self, succeeded: bool, operations: Sequence[V3Request | None]) -> None:
         self.succeeded = succeeded
         self.operations = operations
         self.compared_count = 0

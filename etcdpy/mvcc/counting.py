@@ -10,7 +10,7 @@ The store counts its puts itself.
 from collections.abc import Sequence
 
 from etcdpy.mvcc.store import Store
-from etcdpy.pb.base import Request
+from etcdpy.pb.base import V3Request
 from etcdpy.pb.requests import DeleteRangeRequest, PutRequest
 
 
@@ -21,7 +21,7 @@ def count_reads(store: Store, count: int) -> None:
         store.txn_count += 1
 
 
-def count_writes(store: Store, operations: Sequence[Request], is_awaited: bool) -> None:
+def count_writes(store: Store, operations: Sequence[V3Request], is_awaited: bool) -> None:
     """Count a store transaction that may write. Only the member that responds runs its ranges."""
     writes = ranges = 0
     for operation in operations:

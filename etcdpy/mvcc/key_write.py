@@ -13,14 +13,14 @@ from etcdpy.mvcc.store import Store
 from etcdpy.mvcc.txn import check_put
 from etcdpy.pb.errors import V3Error
 from etcdpy.pb.requests import EQUAL, TARGET_CREATE, TARGET_MOD, PutRequest
-from etcdpy.pb.single_key import KeyWrite
+from etcdpy.pb.single_key import SingleKeyTxn
 
 #: Replacing a larger version must count towards the work budget, because watchers get a copy of it.
 #: Copying a smaller one takes less time than the rest of the command.
 REPLACED_BYTES_MAX: Final = 64 * 1024
 
 
-def maybe_transact(store: Store, write: KeyWrite, is_awaited: bool) -> Result | None:
+def maybe_transact(store: Store, write: SingleKeyTxn, is_awaited: bool) -> Result | None:
     """Execute the transaction, or change nothing and return None."""
     operation = write.operation
     key = operation.key

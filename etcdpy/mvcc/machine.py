@@ -4,7 +4,7 @@ from collections.abc import Callable
 from typing import Final
 
 from etcdpy.base.errors import FatalError, UnreadableVersionError
-from etcdpy.base.levels import V3, V3_ENGINE
+from etcdpy.base.levels import LEVEL_V3, V3_ENGINE
 from etcdpy.base.machine import UNFINISHED, EntryPosition, Progress
 from etcdpy.mvcc import command as commands
 from etcdpy.mvcc.alarms import AlarmRequest
@@ -30,10 +30,10 @@ from etcdpy.mvcc.store import Store
 from etcdpy.mvcc.txn import check_put, delete_range, put, transact
 from etcdpy.mvcc.watch.hub import WatchHub
 from etcdpy.mvcc.work_budget import KEYS_PER_SLICE, Work, WorkBudget
-from etcdpy.pb.base import Request
+from etcdpy.pb.base import V3Request
 from etcdpy.pb.errors import RESPONSE_UNREADABLE, V3Error
 from etcdpy.pb.requests import CompactionRequest, DeleteRangeRequest, PutRequest
-from etcdpy.pb.single_key import KeyWrite
+from etcdpy.pb.single_key import SingleKeyTxn
 from etcdpy.pb.txn import TxnRequest
 
 #: Identifies this state machine in log entries and snapshots.
@@ -48,7 +48,9 @@ _REMEDY: Final = (
 )
 
 
-def _manage(store: Store, request: Request, position: EntryPosition) -> Result | None:
+def _apply_without_revision(
+    store: Store, request: V3Request, position: EntryPosition
+) -> Result | None:
     """Apply a request that creates no revision; return None for other requests. Raises: V3Error."""
     if isinstance(request, CompactionRequest):
         compact(store, request.revision)
@@ -76,7 +78,7 @@ class KVStateMachine:
         """`wake_watchers` is called when `hub` has events to deliver or unsynced watchers."""
         self.number = NUMBER
         self.name = "keys"
-        self.since = V3
+        self.since = LEVEL_V3
         self.notifies_each_entry = False
         self.store = Store()
         self.sweeper = Sweeper(self.store)
@@ -160,10 +162,10 @@ class KVStateMachine:
                 check_put(store, request)
                 store.put(request.key, request.value, request.lease)
                 return PutResult(store.next_revision, None)
-            if isinstance(request, KeyWrite):
+            if isinstance(request, SingleKeyTxn):
                 result = maybe_transact(store, request, position.is_awaited)
             else:
-                result = _manage(store, request, position)
+                result = _apply_without_revision(store, request, position)
             if result is not None:
                 return result
         return self._step(command.request, position)
@@ -179,7 +181,7 @@ class KVStateMachine:
                 return False
         return True
 
-    def _step(self, request: Request, position: EntryPosition) -> Result | None:
+    def _step(self, request: V3Request, position: EntryPosition) -> Result | None:
         """Run one step of a long command; return its result, or None if it is not finished."""
         if self._work is None:
             self._work = self._begin(request, position)
@@ -196,7 +198,7 @@ class KVStateMachine:
             raise
         return None
 
-    def _begin(self, request: Request, position: EntryPosition) -> Work[Result]:
+    def _begin(self, request: V3Request, position: EntryPosition) -> Work[Result]:
         if isinstance(request, PutRequest):
             check_put(self.store, request)
         values = self._values = ResponseValues(self.store.revision) if position.is_awaited else None

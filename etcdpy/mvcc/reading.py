@@ -10,7 +10,7 @@ from etcdpy.mvcc.results import DeferredResult, Result
 from etcdpy.mvcc.store import Store
 from etcdpy.mvcc.txn import read_txn
 from etcdpy.mvcc.work_budget import KEYS_PER_SLICE, Work, WorkBudget
-from etcdpy.pb.base import Request
+from etcdpy.pb.base import V3Request
 from etcdpy.pb.requests import BY_VALUE, RangeRequest
 from etcdpy.pb.txn import TxnRequest
 
@@ -34,7 +34,7 @@ class ReadOperation:
     def __init__(
         self,
         store: Store,
-        request: Request | DeferredResult,
+        request: V3Request | DeferredResult,
         slice_keys: int = KEYS_PER_SLICE,
         *,
         loads_values: bool = True,
@@ -98,7 +98,7 @@ class ReadOperation:
             self._is_pinned = False
 
 
-def _list_ranges(request: Request) -> list[RangeRequest]:
+def _list_ranges(request: V3Request) -> list[RangeRequest]:
     """Return a range itself, or the ranges in both branches of a read-only transaction."""
     if isinstance(request, RangeRequest):
         return [request]
@@ -106,14 +106,14 @@ def _list_ranges(request: Request) -> list[RangeRequest]:
     return [one for one in request.success + request.failure if isinstance(one, RangeRequest)]
 
 
-def sorts_by_value(request: Request) -> bool:
+def sorts_by_value(request: V3Request) -> bool:
     """Return whether a read loads all its values even without `loads_values`."""
     if isinstance(request, RangeRequest):
         return request.sort_target == BY_VALUE and not request.interval.is_single
     return any(sorts_by_value(one) for one in _list_ranges(request))
 
 
-def estimate_cost(store: Store, request: Request) -> tuple[int, int]:
+def estimate_cost(store: Store, request: V3Request) -> tuple[int, int]:
     """Return how many keys a read visits at most, and about how much memory its result needs."""
     visited_count = held_bytes = 0
     for one in _list_ranges(request):

@@ -21,7 +21,7 @@ from etcdpy.mvcc.response_values import ResponseValues
 from etcdpy.mvcc.results import DeleteResult, PutResult, Result, TxnResult
 from etcdpy.mvcc.store import Store
 from etcdpy.mvcc.work_budget import BYTES_PER_KEY, Work, WorkBudget, count_fitting, weight_of
-from etcdpy.pb.base import Request
+from etcdpy.pb.base import V3Request
 from etcdpy.pb.errors import KEY_NOT_FOUND, LEASE_NOT_FOUND, V3Error
 from etcdpy.pb.requests import DeleteRangeRequest, PutRequest, RangeRequest
 from etcdpy.pb.txn import TxnRequest
@@ -181,7 +181,7 @@ def _perform(
 
 
 def _create_leading(
-    store: Store, operations: Sequence[Request | None], budget: WorkBudget
+    store: Store, operations: Sequence[V3Request | None], budget: WorkBudget
 ) -> Work[int]:
     """Execute slices of the operations in bulk as long as possible; return how many were done."""
     done_count = 0
@@ -195,7 +195,7 @@ def _create_leading(
     return done_count
 
 
-def _maybe_create_all(store: Store, operations: Sequence[Request | None]) -> bool:
+def _maybe_create_all(store: Store, operations: Sequence[V3Request | None]) -> bool:
     """Execute puts of new keys in ascending order, as in a load; otherwise just return False."""
     keys: list[bytes] = []
     values: list[bytes] = []
@@ -211,9 +211,9 @@ def _maybe_create_all(store: Store, operations: Sequence[Request | None]) -> boo
     return store.maybe_create_all(keys, values)
 
 
-def _operations(branch: TxnBranch) -> list[Request]:
+def _operations(branch: TxnBranch) -> list[V3Request]:
     """Return the operations of the chosen branches in order, with nested transactions flattened."""
-    found: list[Request] = []
+    found: list[V3Request] = []
     inner = iter(branch.nested)
     for operation in branch.operations:
         if isinstance(operation, TxnRequest):
@@ -224,7 +224,7 @@ def _operations(branch: TxnBranch) -> list[Request]:
     return found
 
 
-def _check_puts(store: Store, operations: list[Request]) -> int:
+def _check_puts(store: Store, operations: list[V3Request]) -> int:
     """Check the puts, and return the number of keys that this has read. Raises: V3Error.
 
     Unlike in a single put, a missing key comes before a missing lease, as in etcd.
@@ -240,7 +240,7 @@ def _check_puts(store: Store, operations: list[Request]) -> int:
     return read_count
 
 
-def _exists(store: Store, key: bytes, before: list[Request]) -> bool:
+def _exists(store: Store, key: bytes, before: list[V3Request]) -> bool:
     """Return whether a key exists after the operations `before`.
 
     Only deletions matter, because a transaction cannot put the same key twice.
@@ -251,7 +251,7 @@ def _exists(store: Store, key: bytes, before: list[Request]) -> bool:
     return store.find_entry(key, store.revision) is not None
 
 
-def _check_ranges(store: Store, operations: list[Request], now: int) -> None:
+def _check_ranges(store: Store, operations: list[V3Request], now: int) -> None:
     for operation in operations:
         if isinstance(operation, RangeRequest) and operation.revision:
             check_revision(store, operation.revision, now)

@@ -9,7 +9,7 @@ from etcdpy.pb.interval import KeyInterval
 _NO_KEY: Final = KeyInterval(b"")
 
 
-class Request:
+class V3Request:
     """A decoded request.
 
     `is_canonical` is true if every release decodes the request's original bytes in the same way.
@@ -25,7 +25,7 @@ class Request:
         """Return the encoded message."""
 
 
-class KeyRangeRequest(Request):
+class KeyRangeRequest(V3Request):
     """A request that has `key` and `range_end`."""
 
     __slots__ = ("interval", "key", "range_end")

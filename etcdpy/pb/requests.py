@@ -9,7 +9,7 @@ canonical bytes, and leaves all others and all errors to the reader.
 # ruff: noqa: PLR0912
 from typing import Final
 
-from etcdpy.pb.base import KeyRangeRequest, Request
+from etcdpy.pb.base import KeyRangeRequest, V3Request
 from etcdpy.pb.wire import MalformedError, Reader, bytes_field, number_field, read_varint, to_int32
 
 # RangeRequest.sort_order
@@ -42,7 +42,7 @@ EVENT_PUT: Final = 0
 EVENT_DELETE: Final = 1
 
 
-class PutRequest(Request):
+class PutRequest(V3Request):
     """Sets a key's value. A `lease` of 0 means no lease."""
 
     __slots__ = ("ignore_lease", "ignore_value", "key", "lease", "prev_kv", "value")
@@ -360,7 +360,7 @@ def read_delete_range(data: bytes) -> DeleteRangeRequest:
     return request
 
 
-class CompactionRequest(Request):
+class CompactionRequest(V3Request):
     """Discards the history before `revision`. With `physical`, the response waits for that."""
 
     __slots__ = ("physical", "revision")

@@ -7,7 +7,7 @@ any other bytes, which the general readers then decode or reject.
 from typing import Final
 
 from etcdpy.pb import tags
-from etcdpy.pb.base import Request
+from etcdpy.pb.base import V3Request
 from etcdpy.pb.requests import (
     EQUAL,
     NOT_EQUAL,
@@ -41,7 +41,7 @@ _SERIALIZABLE: Final = number_field(tags.RANGE_REQUEST_SERIALIZABLE, 1)
 _LIMIT_ONE: Final = number_field(tags.RANGE_REQUEST_LIMIT, 1)
 
 
-class KeyWrite(Request):
+class SingleKeyTxn(V3Request):
     """A transaction that compares one key, and then puts it without options or deletes it.
 
     `operation` is an ordinary request, to which the ordinary rules apply. `target`, `result` and
@@ -94,8 +94,8 @@ def maybe_read_put(data: bytes, at: int, end: int) -> PutRequest | None:
     return PutRequest(key, data[begin:value_end], lease) if at == end else None
 
 
-def maybe_read_txn(data: bytes) -> KeyWrite | None:  # noqa: PLR0911
-    """Decode a TxnRequest if it is a `KeyWrite`, as are all that Kubernetes sends for an object."""
+def maybe_read_txn(data: bytes) -> SingleKeyTxn | None:  # noqa: PLR0911
+    """Decode a TxnRequest if it is a `SingleKeyTxn`, as Kubernetes sends for each object."""
     try:
         at, result, target = 2, EQUAL, TARGET_VERSION
         if data[2] == _RESULT:
@@ -127,7 +127,7 @@ def maybe_read_txn(data: bytes) -> KeyWrite | None:  # noqa: PLR0911
     put = maybe_read_put(data, at, end)  # the deletion of a key looks like a put without a value
     if put is None or put.key != key:
         return None
-    write = KeyWrite(data, put if operation == _PUT else DeleteRangeRequest(key))
+    write = SingleKeyTxn(data, put if operation == _PUT else DeleteRangeRequest(key))
     write.target, write.result, write.number, write.has_get = target, result, number, has_get
     return write
 

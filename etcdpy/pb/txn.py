@@ -7,7 +7,7 @@ If a client sets several members of a oneof, the last one counts.
 from typing import Final
 
 from etcdpy.pb import tags
-from etcdpy.pb.base import KeyRangeRequest, Request
+from etcdpy.pb.base import KeyRangeRequest, V3Request
 from etcdpy.pb.field_numbers import (
     COMPARE_KEY,
     COMPARE_LEASE,
@@ -110,7 +110,7 @@ class Compare(KeyRangeRequest):
         return b"".join(parts)
 
 
-class TxnRequest(Request):
+class TxnRequest(V3Request):
     """Runs `success` if all comparisons hold, otherwise `failure`. None is an empty operation."""
 
     __slots__ = ("compare", "failure", "success")
@@ -118,8 +118,8 @@ class TxnRequest(Request):
     def __init__(self) -> None:
         self.is_canonical = True
         self.compare: list[Compare] = []
-        self.success: list[Request | None] = []
-        self.failure: list[Request | None] = []
+        self.success: list[V3Request | None] = []
+        self.failure: list[V3Request | None] = []
 
     def encode(self) -> bytes:
         """Return the encoded message."""
@@ -137,7 +137,7 @@ class TxnRequest(Request):
         return b"".join(parts)
 
 
-def _encode_operation(request: Request | None) -> bytes:
+def _encode_operation(request: V3Request | None) -> bytes:
     """Return an encoded RequestOp."""
     if request is None:
         return b""
@@ -208,7 +208,7 @@ def _scan_txn(data: bytes) -> TxnRequest | None:
     return None
 
 
-def _scan_operation(data: bytes, at: int, end: int) -> Request | None:
+def _scan_operation(data: bytes, at: int, end: int) -> V3Request | None:
     """Decode the RequestOp in `data[at:end]`, or return None. Raises: what `_scan_txn` catches."""
     tag, size = data[at], data[at + 1]
     if size < 0x80:
@@ -253,9 +253,9 @@ def _scan_compare(data: bytes, at: int, end: int) -> Compare | None:
     return request if at == end else None
 
 
-def _read_operation(reader: Reader, depth: int) -> Request | None:
+def _read_operation(reader: Reader, depth: int) -> V3Request | None:
     """Return the request in a RequestOp, or None if it is empty."""
-    request: Request | None = None
+    request: V3Request | None = None
     while reader.next():
         field = reader.field
         if request is not None:

@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 log = logging.getLogger("etcdpy.etcdserver.api.v2http")
 
 # Matches a valid keys API target that needs no decoding or cleaning.
-_PLAIN_KEY = re.compile(
+_JSON_SAFE_KEY = re.compile(
     rb"(/v2/keys(?:/[A-Za-z0-9_~!$*,;=@:-][A-Za-z0-9_~!$*,;=@:.-]*)*)(?:\?([!-~]*))?"
 ).fullmatch
 
@@ -53,7 +53,7 @@ class ExchangeHandler(Protocol):
         """Handle one exchange."""
 
 
-class HttpServer(Server):
+class Router(Server):
     """Serves one set of routes."""
 
     def __init__(
@@ -91,7 +91,8 @@ class HttpServer(Server):
         self._metering: Metering | None = None
         self.keys_audit: KeysAudit | None = None  # only with `--audit-log`; set before `set_ready`
         #: The console's hook, which returns True if it has taken over the exchange. It sees every
-        #: request before routing, except those for plain keys from clients that are not browsers.
+        #: request before routing, except those for JSON-safe keys from clients that are not
+        #: browsers.
         self.intercept: Callable[[Exchange], bool] | None = None
         #: The prefixes of the request targets that are served even before `set_ready`.
         self.early_targets: tuple[bytes, ...] = ()
@@ -119,7 +120,7 @@ class HttpServer(Server):
                 self.serve(exchange)
 
     def serve(self, exchange: Exchange) -> None:
-        """Handle a request. Requests for plain keys bypass the routing table."""
+        """Handle a request. Requests for JSON-safe keys bypass the routing table."""
         head = exchange.head
         if not self.is_ready and not head.target.startswith(self.early_targets):
             self._hold(exchange)
@@ -132,20 +133,20 @@ class HttpServer(Server):
             log.debug("[%s] %s remote:%s", head.method, _decode(head.target), source)
         try:
             api = self._keys_api
-            plain = _PLAIN_KEY(head.target)
+            safe_key = _JSON_SAFE_KEY(head.target)
             intercept = self.intercept
             if (
                 intercept is not None
-                and (plain is None or head.fields.is_from_browser)
+                and (safe_key is None or head.fields.is_from_browser)
                 and intercept(exchange)
             ):
                 return
-            if api is None or plain is None or head.method not in METHODS:
+            if api is None or safe_key is None or head.method not in METHODS:
                 self._route(exchange)
             elif self._access is None or self._is_admitted(self._access, exchange):
-                exchange.path, exchange.query = plain.groups(b"")
+                exchange.path, exchange.query = safe_key.groups(b"")
                 if self.limiter is None or self._is_within_limit(exchange):
-                    api.serve(exchange, is_plain=True)
+                    api.serve(exchange, is_json_safe=True)
         except Exception as error:
             self.fail(exchange, error)
 
@@ -233,7 +234,7 @@ class HttpServer(Server):
 
     def _is_within_limit(self, exchange: Exchange) -> bool:
         """Return whether to serve a v2 request; one that is over its client's limit is rejected."""
-        return self._metering is None or self._metering.admit(exchange)
+        return self._metering is None or self._metering.count_and_limit(exchange)
 
     async def _handle(self, exchange: Exchange, handler: Handler, *, is_metered: bool) -> None:
         response = await handler(self._backend, exchange)

@@ -20,7 +20,7 @@ from etcdpy.base.error_texts import EVENT_INDEX_CLEARED
 from etcdpy.base.errors import EtcdError
 from etcdpy.tree.event import REMOVALS, Event, NodeView
 from etcdpy.tree.node import Node
-from etcdpy.tree.past_event_paths import Marks
+from etcdpy.tree.past_event_paths import PastEventPaths
 from etcdpy.tree.paths import below
 from etcdpy.tree.watch import STEP_BYTES_MAX, Watcher, values_of
 
@@ -43,7 +43,7 @@ class History:
 
     def __init__(self, events: Iterable[Event] = ()) -> None:
         self._events: deque[Event] = deque()
-        self.marks = Marks()
+        self.marks = PastEventPaths()
         self.first_marked = 0
         self._large: dict[int, int] = {}  # the size of the large values by index, oldest first
         self._large_bytes = 0

@@ -6,7 +6,7 @@ adapter notifies its owner through `wake_watchers` and `on_sync`.
 
 from collections.abc import Callable
 
-from etcdpy.base.levels import V2
+from etcdpy.base.levels import LEVEL_V2
 from etcdpy.tree import stored_membership
 from etcdpy.tree.command import Command, CommandKind, decode
 from etcdpy.tree.event import Event
@@ -37,7 +37,7 @@ class TreeMachine:
         """`wake_watchers` is called when watchers in the tree's hub have new events."""
         self.number = NUMBER
         self.name = "tree"
-        self.since = V2
+        self.since = LEVEL_V2
         self.notifies_each_entry = True  # a v2 watcher has a queue, which a batch could overflow
         self.tree = tree
         self._hub = tree.hub

@@ -16,7 +16,7 @@ MARKS_COUNT_MAX: Final = 8_192
 PATH_BYTES_MAX: Final = 256
 
 
-class Marks:
+class PastEventPaths:
     """Store indexes by path. The root's path is empty, and each floor also has a mark."""
 
     __slots__ = ("floors", "marks")

@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from etcdpy.tree.event import REMOVALS, Event
 from etcdpy.tree.history import is_whole
-from etcdpy.tree.past_event_paths import Marks
+from etcdpy.tree.past_event_paths import PastEventPaths
 from etcdpy.tree.paths import below
 from etcdpy.tree.tree import Tree
 from etcdpy.tree.watch import Watcher, WatchHub
@@ -39,7 +39,7 @@ def replace_state(tree: Tree, other: Tree) -> MissedEvents:
     tree.journal = None  # invalidates any capture in progress
     # Open listings keep using the old root, which no longer changes.
     tree.old_values = other.old_values
-    events, incomplete = [], Marks()
+    events, incomplete = [], PastEventPaths()
     for event in tree.history:
         if event.index >= missed and is_whole(event):
             events.append(event)

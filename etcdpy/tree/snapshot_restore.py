@@ -10,7 +10,7 @@ from etcdpy.tree.expiry import Expiry
 from etcdpy.tree.history import EVENTS_MAX, History
 from etcdpy.tree.node import Node, find_below, new_directory
 from etcdpy.tree.outages import Outages
-from etcdpy.tree.past_event_paths import Marks
+from etcdpy.tree.past_event_paths import PastEventPaths
 from etcdpy.tree.snapshot_content import (
     END,
     EVENT,
@@ -48,7 +48,7 @@ class Restorer:
         self._names: list[bytes] = []  # the names of the directories in _path, except the root
         self._expirations: list[tuple[int, bytes]] = []
         self._events: list[Event] = []
-        self._outages, self._marks, self._first_marked = Outages(), Marks(), 0
+        self._outages, self._marks, self._first_marked = Outages(), PastEventPaths(), 0
         self._node_count = 0
         self._change_count = 0
         self._row_count = 0
@@ -127,7 +127,7 @@ class Restorer:
         _check_ints(synced_ns, first)
         self._outages = Outages(synced_ns, map(_pair_of, gaps))
         marks, floors = indexes
-        self._marks, self._first_marked = Marks(marks, floors), first
+        self._marks, self._first_marked = PastEventPaths(marks, floors), first
         for path, index in (*marks, *floors):
             _check_ints(index)
             is_path = type(path) is bytes and path[:1] in (b"", b"/")

@@ -230,11 +230,11 @@ def check_command(command: Command) -> None:
     path, value = command.path, command.value
     if path != CLUSTER_ROOT and not path.startswith(CLUSTER_ROOT + b"/"):
         return
-    is_plain = not (command.is_dir or command.is_unique) and command.expiration_ns is None
+    is_permanent_file = not (command.is_dir or command.is_unique) and command.expiration_ns is None
     is_write = command.kind in (CommandKind.SET, CommandKind.CREATE)
-    if is_plain and is_write and path == CLUSTER_SIZE and _SIZE.fullmatch(value):
+    if is_permanent_file and is_write and path == CLUSTER_SIZE and _SIZE.fullmatch(value):
         return
-    if is_plain and command.kind == CommandKind.SET:
+    if is_permanent_file and command.kind == CommandKind.SET:
         if path == CLUSTER_VERSION and _VERSION.fullmatch(value):
             return
         if _ATTRIBUTES_PATH.fullmatch(path):

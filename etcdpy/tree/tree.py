@@ -50,7 +50,7 @@ from etcdpy.tree.old_values import OldValues
 from etcdpy.tree.paths import CLUSTER_ROOT, KEYS_ROOT, ROOT, below
 from etcdpy.tree.removal import clean_up_subtree
 from etcdpy.tree.stats import Stats
-from etcdpy.tree.usage import KEYS_NAME, Usage
+from etcdpy.tree.usage import KEYS_NAME, TreeSize
 from etcdpy.tree.watch import Watcher, WatchHub
 
 READ_ONLY = frozenset((ROOT, CLUSTER_ROOT, KEYS_ROOT))
@@ -89,7 +89,7 @@ class Tree:
         self.hub = WatchHub()
         self.stats = Stats()
         self.old_values = OldValues()  # for open listings
-        self.usage = Usage(self.old_values)
+        self.usage = TreeSize(self.old_values)
         self.journal: list[Event] | None = None  # the events since a running capture began
 
     # Reading

@@ -35,7 +35,7 @@ class _Removal:
         self.on_counted: Callable[[int], None] | None = None
 
 
-class Usage:
+class TreeSize:
     """The number and size of the nodes below `KEYS_ROOT`.
 
     `keys` counts files and directories. `size_bytes` is the total size of their names (not full
@@ -53,14 +53,14 @@ class Usage:
         self._last: _Removal | None = None
         # Garbage that open listings may still need, oldest first.
         self._deferred: deque[tuple[_Removal, dict[bytes, Node]]] = deque()
-        self._previous: Usage | None = None  # the usage of a replaced tree, until it is swept
+        self._previous: TreeSize | None = None  # the usage of a replaced tree, until it is swept
 
     @property
     def has_garbage(self) -> bool:
         """Whether any garbage remains to be swept."""
         return bool(self._garbage or self._deferred) or self._previous is not None
 
-    def replace(self, previous: "Usage", root: Node) -> None:
+    def replace(self, previous: "TreeSize", root: Node) -> None:
         """Take over the cleanup of a replaced tree, given its usage `previous` and its `root`.
 
         The old tree's nodes become garbage that is not counted. Nothing is freed until the owner

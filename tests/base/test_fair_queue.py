@@ -2,7 +2,7 @@
 
 from collections import Counter
 
-from etcdpy.base.fair_queue import Turns
+from etcdpy.base.fair_queue import FairQueue
 
 
 def serve(turns, count, cost_of=lambda _: 1):
@@ -14,7 +14,7 @@ def serve(turns, count, cost_of=lambda _: 1):
 
 
 def test_a_quiet_client_passes_a_client_with_many_connections():
-    turns = Turns()
+    turns = FairQueue()
     for number in range(5000):
         turns.add("noisy", number % 100, "noisy")
     serve(turns, 150)
@@ -23,7 +23,7 @@ def test_a_quiet_client_passes_a_client_with_many_connections():
 
 
 def test_a_quiet_connection_passes_the_busy_ones_of_its_client():
-    turns = Turns()
+    turns = FairQueue()
     for number in range(5000):
         turns.add("server", number % 100, "busy")
     serve(turns, 250)
@@ -32,7 +32,7 @@ def test_a_quiet_connection_passes_the_busy_ones_of_its_client():
 
 
 def test_a_client_with_one_costly_item_at_a_time_is_not_new_each_time():
-    turns, costs, served = Turns(), {"small": 1, "large": 100}, Counter()
+    turns, costs, served = FairQueue(), {"small": 1, "large": 100}, Counter()
     for _ in range(2000):
         turns.add("small", None, "small")
     for _ in range(1000):
@@ -43,7 +43,7 @@ def test_a_client_with_one_costly_item_at_a_time_is_not_new_each_time():
 
 
 def test_new_connections_do_not_starve_an_old_one():
-    turns, served = Turns(), Counter()
+    turns, served = FairQueue(), Counter()
     for _ in range(100):
         turns.add("client", "old", "old")
     for number in range(100):
@@ -54,7 +54,7 @@ def test_new_connections_do_not_starve_an_old_one():
 
 
 def test_short_first_turns_do_not_alternate_with_long_ones():
-    turns, costs = Turns(), {"long": 100, "short": 1}
+    turns, costs = FairQueue(), {"long": 100, "short": 1}
     for _ in range(100):
         turns.add("client", "busy", "long")
     serve(turns, 2, costs.get)
@@ -64,7 +64,7 @@ def test_short_first_turns_do_not_alternate_with_long_ones():
 
 
 def test_a_quiet_connection_passes_busy_ones_that_began_to_wait_before_it():
-    turns = Turns()
+    turns = FairQueue()
     for number in range(100):
         turns.add("client", number, "busy", is_quiet=False)
     turns.add("client", "quiet", "quiet")
@@ -72,7 +72,7 @@ def test_a_quiet_connection_passes_busy_ones_that_began_to_wait_before_it():
 
 
 def test_a_queue_is_long_only_if_its_client_and_its_connection_have_much():
-    turns = Turns()
+    turns = FairQueue()
     assert turns.is_long("a", 1)
     for item in range(20):
         turns.add("a", item % 2, item)

@@ -1,4 +1,4 @@
-"""One `Turns` keeps order, counts and fairness through thousands of random steps."""
+"""One `FairQueue` keeps order, counts and fairness through thousands of random steps."""
 
 import random
 import weakref
@@ -7,7 +7,7 @@ from time import monotonic
 
 import pytest
 
-from etcdpy.base.fair_queue import Turns
+from etcdpy.base.fair_queue import FairQueue
 from tests.base.fairness import Fairness
 
 CLIENTS, CONNECTIONS = "abcd", range(3)
@@ -19,7 +19,7 @@ class Model:
 
     def __init__(self, seed):
         self.chance = random.Random(seed)
-        self.turns = Turns()
+        self.turns = FairQueue()
         self.queues = {client: {one: deque() for one in CONNECTIONS} for client in CLIENTS}
         self.of_clients = Fairness(COST_MAX, len(CLIENTS))
         self.of_connections = {one: Fairness(COST_MAX, len(CONNECTIONS)) for one in CLIENTS}
@@ -113,7 +113,7 @@ class Connection:
 
 
 def test_connections_that_have_left_are_forgotten_also_while_the_queue_is_busy():
-    turns, known = Turns(), weakref.WeakSet()
+    turns, known = FairQueue(), weakref.WeakSet()
     for _ in range(2000):
         connection = Connection()
         known.add(connection)

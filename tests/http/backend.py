@@ -15,7 +15,7 @@ from etcdpy.base.errors import EtcdError, ReconfigurationError
 from etcdpy.base.go.gojson.writer import format_time
 from etcdpy.base.logs import find_level
 from etcdpy.base.reported_version import ReportedVersion
-from etcdpy.cluster.apply.applier import Outcome
+from etcdpy.cluster.apply.applier import ResultReceiver
 from etcdpy.cluster.membership.identity import derive_member_id
 from etcdpy.http.overload.response_memory import ResponseMemory
 from etcdpy.server.v2.auth.access import Authorizer
@@ -124,7 +124,7 @@ class TreeBackend:
     def applying_index(self) -> int:
         return self.commit
 
-    def submit(self, command: Command, outcome: Outcome) -> None:
+    def submit(self, command: Command, outcome: ResultReceiver) -> None:
         self.commit += 1
         try:
             event = apply(self.tree, command)

@@ -71,7 +71,7 @@ def parts() -> None:
     microseconds("parse a PUT", lambda: plans.parse(put, 1))
     backend = TreeBackend()
     plan = plans.parse(put, 1)
-    assert isinstance(plan, plans.Write)
+    assert isinstance(plan, plans.WritePlan)
     event = writes.set_(backend.tree, plan.command.path, value=VALUE, now_ns=1)
     renderer = plans.KeysRenderer(backend.cluster_id)
     status = backend.raft_status()
@@ -79,10 +79,10 @@ def parts() -> None:
     response = Response(200, renderer.head_lines(7, status), body)
     date = wire.DateLine().current
     microseconds("render an event", lambda: plans.body_of(event, False))
-    microseconds("encode a response", lambda: wire.encode(response, wire.PLAIN, date()))
+    microseconds("encode a response", lambda: wire.encode(response, wire.DEFAULT_FRAMING, date()))
     microseconds(
         "encode a plain response",
-        lambda: renderer.encode_plain(200, 7, status, body, date=date(), cors=wire.CORS),
+        lambda: renderer.encode_default_framing(200, 7, status, body, date=date(), cors=wire.CORS),
     )
 
 

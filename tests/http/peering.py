@@ -26,7 +26,7 @@ from etcdpy.consensus.messages import (
 )
 from etcdpy.http.sockets.acceptor import Listener
 from etcdpy.server.member.route_tables import PEER_ROUTES
-from etcdpy.server.router import HttpServer
+from etcdpy.server.router import Router
 from etcdpy.server.v2.routes import ExchangeRoute
 from etcdpy.store.markers.peer_records import AdmissionState, Records
 from etcdpy.store.snapshots.file_format import PackedRows
@@ -266,11 +266,11 @@ class Node:
         self.transport.on_peer_lost = self.lost.append
         self.transport.on_removed = self.removed_by.append
         self._is_running = False
-        self.server: HttpServer | None = None
+        self.server: Router | None = None
 
     async def start(self) -> None:
         face = PeerPort(self.transport, self.disk, self.fatal.append)
-        self.server = HttpServer(
+        self.server = Router(
             TreeBackend(), PEER_ROUTES, cors=b"", others={ExchangeRoute.PEERS: face}
         )
         await self.server.start([Listener(self.socket)])

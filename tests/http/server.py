@@ -10,7 +10,7 @@ from etcdpy.http.sockets.acceptor import Listener
 from etcdpy.http.sockets.listeners import listen_tcp
 from etcdpy.http.tls.contexts import ServerTls
 from etcdpy.server.member.route_tables import CLIENT_ROUTES
-from etcdpy.server.router import HttpServer
+from etcdpy.server.router import Router
 from etcdpy.server.v2.routes import Routes
 from tests.harness.loop_thread import LoopThread
 from tests.http.backend import TreeBackend
@@ -34,13 +34,13 @@ class ServerThread(LoopThread):
         limits: Limits | None = None,
         is_ready: bool = True,
         tls: ServerTls | None = None,
-        is_plain: bool = True,
+        accepts_cleartext: bool = True,
         grpc: GrpcConfig | None = None,
     ) -> None:
-        """With `tls`, serve TLS as well as plain HTTP, or only TLS if not `is_plain`."""
+        """With `tls`, serve TLS as well as plain HTTP, or only TLS if not `accepts_cleartext`."""
         super().__init__()
         self._tls = tls
-        self._is_plain = is_plain
+        self._accepts_cleartext = accepts_cleartext
         self._grpc = grpc
         self.backend = TreeBackend()
         self._routes = routes
@@ -49,13 +49,13 @@ class ServerThread(LoopThread):
         self._is_ready = is_ready
         self._socket = listen()
         self.port: int = self._socket.getsockname()[1]
-        self.server: HttpServer | None = None
+        self.server: Router | None = None
 
     async def _start(self) -> None:
-        self.server = HttpServer(
+        self.server = Router(
             self.backend, self._routes, cors=self._cors, limits=self._limits, grpc=self._grpc
         )
-        listener = Listener(self._socket, self._is_plain, self._tls is not None)
+        listener = Listener(self._socket, self._accepts_cleartext, self._tls is not None)
         await self.server.start([listener], self._tls)
         if self._is_ready:
             self.server.set_ready()

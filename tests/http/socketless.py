@@ -7,7 +7,7 @@ from etcdpy.http.http1.connection import Connection
 from etcdpy.http.overload.limit_tracking import Limits
 from etcdpy.http.sockets.acceptor import PLAIN
 from etcdpy.server.member.route_tables import CLIENT_ROUTES
-from etcdpy.server.router import HttpServer
+from etcdpy.server.router import Router
 from tests.http.backend import TreeBackend
 
 
@@ -70,9 +70,9 @@ async def connect(
     backend: TreeBackend,
     transport: Transport,
     limits: Limits | None = None,
-) -> tuple[HttpServer, Connection]:
+) -> tuple[Router, Connection]:
     """Return a server and its new connection over `transport`. The caller stops the server."""
-    server = HttpServer(backend, CLIENT_ROUTES, limits=limits or Limits())
+    server = Router(backend, CLIENT_ROUTES, limits=limits or Limits())
     server.read_budget.clock = server.loop.time
     await server.start([])
     server.set_ready()

@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from etcdpy.base.levels import V2
+from etcdpy.base.levels import LEVEL_V2
 from etcdpy.base.machine import Machine
 from etcdpy.cluster.apply.applier import EntryApplier
 from etcdpy.cluster.apply.level import Level
@@ -69,7 +69,7 @@ def _replay(start: InitialState, applied: int) -> str:
     machines: list[Machine[Any]] = [TreeMachine(tree, lambda: None), KVStateMachine()]
     applier = EntryApplier(
         machines,
-        Level(V2, lambda _: True),
+        Level(LEVEL_V2, lambda _: True),
         member_id=start.member_id,
         boot=0,
         applied=first,

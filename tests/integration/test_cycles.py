@@ -19,14 +19,14 @@ PLANTED = """
     from etcdpy.base.system.garbage_collector import freeze_existing_objects
     from etcdpy.cli.serve import memory_keeper
     from etcdpy.http.messages.wire import text
-    from etcdpy.server.router import HttpServer
+    from etcdpy.server.router import Router
 
     class Cycle:
         def __init__(self):
             self.itself, self.data = self, mmap.mmap(-1, 1_000_000, mmap.MAP_PRIVATE)
             self.data.write(b"x" * 1_000_000)
 
-    live, kept, serve = weakref.WeakSet(), collections.deque(maxlen=10), HttpServer.serve
+    live, kept, serve = weakref.WeakSet(), collections.deque(maxlen=10), Router.serve
 
     def leak(self, exchange):
         if exchange.head.target == b"/live":
@@ -36,7 +36,7 @@ PLANTED = """
         AGING
         serve(self, exchange)
 
-    HttpServer.serve = leak
+    Router.serve = leak
     memory_keeper.CHECK_S = memory_keeper.COLLECT_S = memory_keeper.GROWTH_S = 0.05
     memory_keeper.GARBAGE_COUNT_MIN = memory_keeper.REPEAT_S = 0
 """
@@ -68,10 +68,10 @@ GROWING = """
     from etcdpy.cli.serve import memory_keeper
     from etcdpy.http.messages.wire import text
     from etcdpy.server.member import cluster
-    from etcdpy.server.router import HttpServer
+    from etcdpy.server.router import Router
 
     kept, seen = [], {"checks": 0, "pauses_s": []}
-    serve, check = HttpServer.serve, memory_keeper.MemoryKeeper.check
+    serve, check = Router.serve, memory_keeper.MemoryKeeper.check
     prepare = cluster.prepare_pause
 
     def inspect(self, exchange):
@@ -91,7 +91,7 @@ GROWING = """
         seen["pauses_s"].append(options["pause_s"])
         return prepare(*arguments, **options)
 
-    HttpServer.serve, memory_keeper.MemoryKeeper.check = inspect, count
+    Router.serve, memory_keeper.MemoryKeeper.check = inspect, count
     cluster.prepare_pause = note
     memory_keeper.CHECK_S = memory_keeper.GROWTH_S = 0.02
     garbage_collector.SLOW_S = 60  # a busy machine must not cause a freeze
@@ -143,10 +143,10 @@ REPAIRING = """
     from etcdpy.base.errors import DivergedError
     from etcdpy.http.messages.wire import text
     from etcdpy.server.member.member import Member
-    from etcdpy.server.router import HttpServer
+    from etcdpy.server.router import Router
 
     members, replicas, made = weakref.WeakSet(), weakref.WeakSet(), []
-    start, serve = Member.start, HttpServer.serve
+    start, serve = Member.start, Router.serve
 
     def note(self, listeners):
         members.add(self)
@@ -162,7 +162,7 @@ REPAIRING = """
             return serve(self, exchange)
         exchange.respond(text(200, b"%d of %d" % (len(replicas), len(made))))
 
-    Member.start, HttpServer.serve = note, inspect
+    Member.start, Router.serve = note, inspect
 """
 
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdpy.base.levels import LATEST, V2
+from etcdpy.base.levels import LATEST, LEVEL_V2
 from etcdpy.http.grpc.client_call import Status
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.harness.blocking_client import BlockingClient
@@ -57,7 +57,7 @@ def test_a_rolling_upgrade_and_downgrade_under_load(tmp_path: Path, old: Path) -
         restart_with(ROOT, first, second)
         last.stop()
         copy = shutil.copytree(last.data_dir, tmp_path / "double" / "data")
-        assert formats(cluster) == {V2}
+        assert formats(cluster) == {LEVEL_V2}
         assert v3_status(first) == v3_status(second) == NOT_CAPABLE
         restart_with(ROOT, last)
         wait_for_logs(RAISED, cluster.members)

@@ -7,7 +7,7 @@ from etcdpy.base.levels import V3_ENGINE
 from etcdpy.base.machine import EntryPosition, Progress
 from etcdpy.mvcc.command import USERS, Command
 from etcdpy.mvcc.machine import KVStateMachine
-from etcdpy.pb.base import Request
+from etcdpy.pb.base import V3Request
 from etcdpy.pb.errors import V3Error
 from tests.mvcc.disk import MemoryDisk
 
@@ -36,7 +36,7 @@ class LoggedMachine:
             return error.kind
         return result
 
-    def do(self, request: Request, user: bytes = b"", kind: int = USERS) -> Any:
+    def do(self, request: V3Request, user: bytes = b"", kind: int = USERS) -> Any:
         return self.apply(Command(kind, request, user=user))
 
     def restore(self) -> None:

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 
-from etcdpy.base.levels import V3
+from etcdpy.base.levels import LEVEL_V3
 from etcdpy.base.machine import EntryPosition, Progress
 from etcdpy.mvcc import command
 from etcdpy.mvcc.checks import check_request
@@ -20,7 +20,7 @@ from etcdpy.mvcc.results import (
     TxnResult,
 )
 from etcdpy.mvcc.work_budget import KEYS_PER_SLICE, WorkBudget
-from etcdpy.pb.base import Request
+from etcdpy.pb.base import V3Request
 from etcdpy.pb.requests import (
     RangeRequest,
     read_compaction,
@@ -62,7 +62,7 @@ class Session:
 
     def replay(self, data: bytes, index: int, *, is_awaited: bool = True) -> Result:
         """Apply an entry, in as many slices as it takes."""
-        position = EntryPosition(index, 1, V3, is_awaited=is_awaited)
+        position = EntryPosition(index, 1, LEVEL_V3, is_awaited=is_awaited)
         entry = self.keys.decode(data)
         self.keys.check(entry)
         while True:
@@ -94,7 +94,7 @@ class Session:
         check_request(request, self.operations_max)
         return self._read(request)
 
-    def _read(self, request: Request) -> Result:
+    def _read(self, request: V3Request) -> Result:
         reading = ReadOperation(self.keys.store, request, self.slice_keys)
         while not reading.step():
             pass
@@ -103,5 +103,5 @@ class Session:
 
 def is_read_only(request: TxnRequest) -> bool:
     """Return whether a transaction contains only ranges."""
-    operations: list[Request | None] = [*request.success, *request.failure]
+    operations: list[V3Request | None] = [*request.success, *request.failure]
     return all(isinstance(operation, RangeRequest) for operation in operations)

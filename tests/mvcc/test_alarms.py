@@ -26,7 +26,7 @@ from etcdpy.mvcc.command import (
     USERS,
 )
 from etcdpy.mvcc.lease.requests import LeaseGrant, LeaseRevoke
-from etcdpy.pb.base import Request
+from etcdpy.pb.base import V3Request
 from etcdpy.pb.errors import CORRUPT_CLUSTER, NO_SPACE, ErrorKind
 from etcdpy.pb.requests import CompactionRequest, DeleteRangeRequest, PutRequest
 from etcdpy.pb.txn import TxnRequest
@@ -35,14 +35,14 @@ from tests.mvcc.logged_machine import LoggedMachine
 MEMBER = (1 << 64) - 1
 
 
-def txn(*operations: Request) -> TxnRequest:
+def txn(*operations: V3Request) -> TxnRequest:
     request = TxnRequest()
     request.failure = list(operations)
     return request
 
 
 #: Command kind, request, whether it needs space, and whether it changes keys or leases.
-REQUESTS: list[tuple[int, Request, bool, bool]] = [
+REQUESTS: list[tuple[int, V3Request, bool, bool]] = [
     (PUT, PutRequest(b"a"), True, True),
     (TXN, txn(PutRequest(b"a")), True, True),
     (TXN, txn(txn(DeleteRangeRequest(b"a"), PutRequest(b"b"))), True, True),

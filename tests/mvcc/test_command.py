@@ -14,11 +14,11 @@ from etcdpy.mvcc.command import (
     decode,
 )
 from etcdpy.mvcc.lease.requests import LeaseCheckpoint, LeaseGrant, LeaseRevoke
-from etcdpy.pb.base import Request
+from etcdpy.pb.base import V3Request
 from etcdpy.pb.requests import CompactionRequest, DeleteRangeRequest, PutRequest, read_put
 from etcdpy.pb.txn import TxnRequest
 
-REQUESTS: list[tuple[int, Request]] = [
+REQUESTS: list[tuple[int, V3Request]] = [
     (PUT, PutRequest(b"a", b"1", -5)),
     (DELETE_RANGE, DeleteRangeRequest(b"a", b"b")),
     (TXN, TxnRequest()),
@@ -32,7 +32,7 @@ REQUESTS: list[tuple[int, Request]] = [
 @pytest.mark.parametrize(("kind", "request_"), REQUESTS)
 @pytest.mark.parametrize(("user", "auth_revision"), [(b"", 0), (b"root", 3), (b"", 200)])
 def test_a_command_is_read_as_it_was_written(
-    kind: int, request_: Request, user: bytes, auth_revision: int
+    kind: int, request_: V3Request, user: bytes, auth_revision: int
 ) -> None:
     message = request_.encode()
     found = decode(Command(kind, request_, message, user, auth_revision).encode())

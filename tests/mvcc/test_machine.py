@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from etcdpy.base.levels import V3, V3_ENGINE
+from etcdpy.base.levels import LEVEL_V3, V3_ENGINE
 from etcdpy.base.machine import UNFINISHED, EntryPosition, Machine
 from etcdpy.mvcc import command
 from etcdpy.mvcc.machine import KVStateMachine
@@ -17,7 +17,7 @@ from etcdpy.mvcc.reading import ReadOperation
 from etcdpy.mvcc.results import DeleteResult
 from etcdpy.mvcc.store import Store
 from etcdpy.mvcc.watch.groups import Watcher
-from etcdpy.pb.base import Request
+from etcdpy.pb.base import V3Request
 from etcdpy.pb.errors import STOPPED, V3Error
 from etcdpy.pb.interval import KeyInterval
 from etcdpy.pb.requests import DeleteRangeRequest, PutRequest, RangeRequest
@@ -31,7 +31,7 @@ def put(key: bytes, value: bytes = b"v", lease: int = 0) -> PutRequest:
     return PutRequest(key, value, lease)
 
 
-def txn(*operations: Request) -> TxnRequest:
+def txn(*operations: V3Request) -> TxnRequest:
     request = TxnRequest()
     request.success += operations
     return request
@@ -46,7 +46,7 @@ def filled(count: int, slice_keys: int = 500) -> Session:
 
 def test_the_kv_state_machine_implements_the_machine_interface() -> None:
     row: Machine[command.Command] = KVStateMachine()
-    assert row.since == V3
+    assert row.since == LEVEL_V3
 
 
 def test_an_invalid_command_is_rejected_before_it_is_logged() -> None:
@@ -85,7 +85,7 @@ def test_a_received_store_replaces_an_unfinished_command() -> None:
     session, other = filled(30, slice_keys=4), filled(3)
     request = DeleteRangeRequest(b"\0", b"\0")
     entry = command.Command(command.DELETE_RANGE, request)
-    capture = session.keys.capture(V3)
+    capture = session.keys.capture(LEVEL_V3)
     assert session.keys.apply(entry, POSITION) is UNFINISHED
     session.keys.replace(other.keys.store)
     assert capture.is_invalidated
@@ -162,7 +162,7 @@ def interrupted(do: Callable[[], object], nth: int) -> bool:
     ],
     ids=["update", "create", "delete", "txn"],
 )
-def test_an_error_at_any_line_exposes_no_part_of_the_entry(request_: Request) -> None:
+def test_an_error_at_any_line_exposes_no_part_of_the_entry(request_: V3Request) -> None:
     """The member exits after such an error, and must not serve or store a partial entry."""
     kinds = {PutRequest: command.PUT, DeleteRangeRequest: command.DELETE_RANGE}
     entry = command.Command(kinds.get(type(request_), command.TXN), request_)
@@ -178,7 +178,7 @@ def test_an_error_at_any_line_exposes_no_part_of_the_entry(request_: Request) ->
         store, revision = keys.store, keys.store.revision
         reading, cursor = ReadOperation(store, everything, 1), RangeCursor(store, everything)
         assert not reading.step()
-        captures = [keys.capture(V3), keys.capture(V3_ENGINE)]
+        captures = [keys.capture(LEVEL_V3), keys.capture(V3_ENGINE)]
 
         def apply(session: Session = session) -> None:
             while session.keys.apply(entry, POSITION) is UNFINISHED:

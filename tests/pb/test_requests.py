@@ -8,7 +8,7 @@ import pytest
 from google.protobuf.message import DecodeError
 
 from etcdpy.pb import rpc_pb2
-from etcdpy.pb.base import Request
+from etcdpy.pb.base import V3Request
 from etcdpy.pb.keep_alive import read_keep_alive
 from etcdpy.pb.requests import (
     DeleteRangeRequest,
@@ -22,7 +22,7 @@ from etcdpy.pb.requests import (
 from etcdpy.pb.txn import NESTING_MAX, Compare, NestingError, TxnRequest, read_txn
 from etcdpy.pb.wire import MalformedError, length_delimited, number_field
 
-READERS: dict[str, tuple[Any, Callable[[bytes], Request]]] = {
+READERS: dict[str, tuple[Any, Callable[[bytes], V3Request]]] = {
     "range": (rpc_pb2.RangeRequest, read_range),
     "put": (rpc_pb2.PutRequest, read_put),
     "delete_range": (rpc_pb2.DeleteRangeRequest, read_delete_range),
@@ -62,7 +62,7 @@ def random_message(random: Random, message: Any, depth: int = 0) -> Any:
     return message
 
 
-def assert_same(request: Request | None, message: Any) -> None:
+def assert_same(request: V3Request | None, message: Any) -> None:
     """Compare every field."""
     for field in message.DESCRIPTOR.fields:
         name = field.name
@@ -151,7 +151,7 @@ def test_random_bytes_are_rejected_or_read_as_protobuf_reads_them(name: str) -> 
     ],
 )
 def test_malformed_bytes_get_the_same_errors_as_in_etcd(
-    read: Callable[[bytes], Request], data: str, text: str
+    read: Callable[[bytes], V3Request], data: str, text: str
 ) -> None:
     with pytest.raises(MalformedError) as refused:
         read(bytes.fromhex(data))
@@ -184,7 +184,7 @@ def test_malformed_bytes_get_the_same_errors_as_in_etcd(
     ],
 )
 def test_ambiguous_encodings_are_reencoded(
-    read: Callable[[bytes], Request], data: str, reencoded: str
+    read: Callable[[bytes], V3Request], data: str, reencoded: str
 ) -> None:
     if not reencoded or set(reencoded) <= set("0123456789abcdef"):
         request = read(bytes.fromhex(data))

@@ -10,7 +10,7 @@ from operator import itemgetter
 from typing import NamedTuple
 
 from etcdpy.base.errors import NoSpaceError, PeerError
-from etcdpy.base.levels import V2
+from etcdpy.base.levels import LEVEL_V2
 from etcdpy.base.machine import SnapshotRow
 from etcdpy.cluster.snapshots.receiving import ReceivedSnapshots
 from etcdpy.cluster.snapshots.restoring import Restorers
@@ -136,7 +136,7 @@ def save_snapshot(
     storage: Storage,
     meta: SnapshotMeta,
     rows: Iterable[tuple[int, SnapshotRow]],
-    level: int = V2,
+    level: int = LEVEL_V2,
     *,
     last_blocks: Iterable[PackedRows] = (),
     verify: Callable[[SnapshotReader], None] = SnapshotReader.verify,
@@ -145,7 +145,7 @@ def save_snapshot(
 
     Raises: FatalError on a disk error.
     """
-    writer = storage.begin_snapshot(meta if level == V2 else None)
+    writer = storage.begin_snapshot(meta if level == LEVEL_V2 else None)
     for machine, some in groupby(rows, key=itemgetter(0)):
         left = (row for _, row in some)
         while block := list(islice(left, BLOCK_ROWS)):

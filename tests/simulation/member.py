@@ -13,9 +13,9 @@ from random import Random
 from typing import Any
 
 from etcdpy.base.errors import EtcdError, FatalError
-from etcdpy.base.levels import LATEST, V2_GUARANTEES, V3, V3_ENGINE
+from etcdpy.base.levels import LATEST, LEVEL_V3, V2_GUARANTEES, V3_ENGINE
 from etcdpy.cluster.apply import level as levels
-from etcdpy.cluster.apply.applier import Outcome as Waiter
+from etcdpy.cluster.apply.applier import ResultReceiver as Waiter
 from etcdpy.cluster.apply.level_upgrade import find_upgrade
 from etcdpy.cluster.membership.conf_changes import apply_change
 from etcdpy.cluster.snapshots import term_rows
@@ -116,7 +116,7 @@ class SimulatedMember:
         self._clock_skew = clock_skew
         profile = host.profile
         self.data_dir, self.storage, self.tree = start.data_dir, start.storage, start.tree
-        self.ledger = Ledger(Random(f"{member_id}/{boot}"), since=V3)
+        self.ledger = Ledger(Random(f"{member_id}/{boot}"), since=LEVEL_V3)
         self.keys = KVStateMachine(slice_keys=host.profile.slice_keys or KEYS_PER_SLICE)
         assert start.level <= self.data_dir.format_version  # else an older release would read it
         loop = VirtualLoop(

@@ -12,7 +12,7 @@ from heapq import merge
 from random import Random
 from typing import NamedTuple
 
-from etcdpy.base.levels import LATEST, V2, V3_ENGINE
+from etcdpy.base.levels import LATEST, LEVEL_V2, V3_ENGINE
 from etcdpy.store.snapshots.file_format import BLOCK_BYTES
 from tests.simulation.ages import Age, draw_age
 from tests.simulation.network import LinkFaults
@@ -231,7 +231,7 @@ def draw_plan(seed: int, action_count: int = ACTIONS_MIN, voter_count: int = 0) 
     # A separate random source, so that these draws do not change the seed's other actions.
     apart = Random(f"{seed}/levels")
     turns_max = apart.choice((0, 0, 1, 4, 40))
-    profile = replace(profile, turns_max=turns_max, founding_level=apart.choice((V2, LATEST)))
+    profile = replace(profile, turns_max=turns_max, founding_level=apart.choice((LEVEL_V2, LATEST)))
     profile = replace(profile, memory_bytes=apart.choice((0, 1_000, 10_000, 1 << 26)))
     gap = random.choice((1, 2, 4, 8)) * MS
     now = 0

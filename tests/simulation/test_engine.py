@@ -2,7 +2,7 @@
 
 import pytest
 
-from etcdpy.base.levels import LATEST, V2, V3_ENGINE
+from etcdpy.base.levels import LATEST, LEVEL_V2, V3_ENGINE
 from tests.harness.batching import sampled
 from tests.simulation.directed import busy_engine
 from tests.simulation.mutants import engine
@@ -74,7 +74,7 @@ def test_drawn_plans_stay_below_start_at_and_rise_to_the_level_of_the_engine() -
         (V3_ENGINE - 1, V3_ENGINE - 1, False),
         (V3_ENGINE - 1, LATEST, True),
         (LATEST, LATEST, False),
-        (V2, LATEST, False),
+        (LEVEL_V2, LATEST, False),
     }
 
 

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from etcdpy.base.errors import FatalError
-from etcdpy.base.levels import V2
+from etcdpy.base.levels import LEVEL_V2
 from etcdpy.base.machine import SnapshotRow
 from etcdpy.consensus.messages import ConfState, Entry, HardState, SnapshotMeta
 from etcdpy.store.directory.datadir import DataDir
@@ -60,7 +60,7 @@ def open_store(
     data_dir = DataDir.open(files, DATA, wal_path)
     if data_dir.is_fresh:
         storage = Storage.create(data_dir, METADATA, limits)
-        return data_dir, Recovered(storage, METADATA, iter(()), V2, ())
+        return data_dir, Recovered(storage, METADATA, iter(()), LEVEL_V2, ())
     try:
         return data_dir, Storage.recover(data_dir, limits)
     except FatalError:

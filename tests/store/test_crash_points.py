@@ -10,7 +10,7 @@ from contextlib import closing, suppress
 import pytest
 
 from etcdpy.base.errors import ConfigError, FatalError
-from etcdpy.base.levels import LATEST, V2
+from etcdpy.base.levels import LATEST, LEVEL_V2
 from etcdpy.store.directory.datadir import DataDir
 from tests.harness.batching import parametrize_batched, sampled
 from tests.store.helpers import DATA, Member, check_recovery, restarted, script, simulated
@@ -173,4 +173,4 @@ def test_an_interrupted_format_upgrade_leaves_the_old_or_the_new_version() -> No
         check_recovery(member, files.crash(1.0))
         upgrade(files)
         assert version_in(files.crash(0.0)) == LATEST, fault
-    assert versions == {V2, LATEST}
+    assert versions == {LEVEL_V2, LATEST}

@@ -99,7 +99,7 @@ canonical bytes, and leaves all others and all errors to the reader.
 _IMPORTS = """# ruff: noqa: PLR0912
 from typing import Final
 
-from etcdpy.pb.base import KeyRangeRequest, Request
+from etcdpy.pb.base import KeyRangeRequest, V3Request
 from etcdpy.pb.wire import MalformedError, Reader, bytes_field, number_field, read_varint, to_int32
 """
 #: Reads a one-byte tag and the varint after it, which is either the field's value or its size.
@@ -144,7 +144,7 @@ def _class(message: Descriptor, request: _Request) -> Iterator[str]:
         f"{name}: {scalars[name].annotation} = {scalars[name].default}"
         for name in request.arguments
     ]
-    yield f"class {message.name}({'KeyRangeRequest' if has_range else 'Request'}):"
+    yield f"class {message.name}({'KeyRangeRequest' if has_range else 'V3Request'}):"
     yield f'    """{request.docstring}"""'
     yield f"    __slots__ = {tuple(sorted(own))}"
     yield f"    def __init__(self, {', '.join(arguments)}) -> None:"

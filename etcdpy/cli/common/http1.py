@@ -65,7 +65,7 @@ class Server(NamedTuple):
         return Server(host, endpoint.port, context, endpoint.authority, endpoint.path)
 
 
-class Request(NamedTuple):
+class HttpRequest(NamedTuple):
     """An HTTP request. `target` is the escaped path and query; `login` is `name:password`."""
 
     method: str
@@ -94,7 +94,7 @@ class Limits(NamedTuple):
 
 
 def send_request(
-    server: Server, request: Request, limits: Limits, file: IO[bytes] | None = None
+    server: Server, request: HttpRequest, limits: Limits, file: IO[bytes] | None = None
 ) -> Response:
     """Send a request and read the response.
 
@@ -119,7 +119,7 @@ def send_request(
         return Response(status, headers, b"")
 
 
-def _encode(server: Server, request: Request) -> bytes:
+def _encode(server: Server, request: HttpRequest) -> bytes:
     target = server.prefix + request.target or "/"
     head = f"{request.method} {target} HTTP/1.1\r\nHost: {server.authority}\r\n"
     if request.body is not None:

@@ -10,7 +10,7 @@ import time
 from collections.abc import Callable, Sequence
 from typing import IO, Any, Final, NamedTuple
 
-from etcdpy.cli.common.http1 import HttpError, Limits, Request, Response, Server, send_request
+from etcdpy.cli.common.http1 import HttpError, HttpRequest, Limits, Response, Server, send_request
 
 _SERVER_ERROR = 500
 #: The API writes this escape for each byte that is not UTF-8. A real U+FFFD is not escaped.
@@ -43,7 +43,7 @@ class V2Client:
         *,
         rounds: int = 1,
         redirects_max: int = 0,
-        trace: Callable[[str, Request], None] | None = None,
+        trace: Callable[[str, HttpRequest], None] | None = None,
     ) -> None:
         """`login` is `name:password` or empty, and `rounds` is how often each member is tried.
 
@@ -60,7 +60,7 @@ class V2Client:
 
     def request(
         self,
-        request: Request,
+        request: HttpRequest,
         limits: Limits,
         file: IO[bytes] | None = None,
         *,
@@ -89,7 +89,7 @@ class V2Client:
         raise AllFailedError(failures)
 
     def request_at(
-        self, endpoint: str, request: Request, limits: Limits, file: IO[bytes] | None = None
+        self, endpoint: str, request: HttpRequest, limits: Limits, file: IO[bytes] | None = None
     ) -> Response:
         """Send a request to one endpoint, and return any response. Raises: HttpError."""
         base = endpoint = endpoint.rstrip("/")

@@ -81,7 +81,7 @@ class Invocation:
             cert=options.text("cert"),
             key=options.text("key"),
             cacert=options.text("cacert"),
-            is_plain=options.is_on("insecure-transport"),
+            is_cleartext=options.is_on("insecure-transport"),
             skips_verification=options.is_on("insecure-skip-tls-verify"),
             user=user,
             password=password,

@@ -15,7 +15,7 @@ from etcdpy.mvcc.command import Command
 from etcdpy.mvcc.lease.requests import LeaseRevoke
 from etcdpy.mvcc.store import Store
 from etcdpy.pb import errors
-from etcdpy.pb.base import Request
+from etcdpy.pb.base import V3Request
 from etcdpy.pb.errors import V3Error
 from etcdpy.pb.requests import PutRequest, RangeRequest
 from etcdpy.pb.txn import TxnRequest
@@ -68,14 +68,14 @@ def _is_root(store: Store, name: bytes) -> bool:
     return user is not None and ROOT in user.roles
 
 
-def _grants_from_empty_key(request: Request) -> bool:
+def _grants_from_empty_key(request: V3Request) -> bool:
     """Return whether a request grants an invalid range that nevertheless contains keys."""
     if not isinstance(request, UserRequest) or request.action != Action.GRANT or request.key:
         return False
     return bool(request.range_end) and not Permission(b"", request.range_end, 0).interval.is_empty
 
 
-def _passes_alarms(store: Store, request: Request) -> bool:
+def _passes_alarms(store: Store, request: V3Request) -> bool:
     try:
         store.alarms.check(request)
     except V3Error:

@@ -21,7 +21,7 @@ from etcdpy.mvcc.lease.requests import (
     LeaseRevoke,
     read_lease_grant,
 )
-from etcdpy.pb.base import Request
+from etcdpy.pb.base import V3Request
 from etcdpy.pb.errors import V3Error
 from etcdpy.pb.fields import FieldValues, read_fields
 from etcdpy.pb.requests import read_compaction, read_delete_range, read_put
@@ -42,7 +42,7 @@ MEMBER_ATTRIBUTES_SET: Final = 1301
 #: `Dir` of a bare v2 request, which is always present. In an InternalRaftRequest it is a message.
 _V2_DIR: Final = 5
 
-_KEY_REQUESTS: Final[Mapping[int, tuple[int, Callable[[bytes], Request]]]] = {
+_KEY_REQUESTS: Final[Mapping[int, tuple[int, Callable[[bytes], V3Request]]]] = {
     4: (commands.PUT, read_put),
     5: (commands.DELETE_RANGE, read_delete_range),
     6: (commands.TXN, read_txn),
@@ -114,7 +114,7 @@ def translate(request: RaftRequest) -> list[Command]:
     ]
 
 
-def _store_requests(kind: int, message: bytes) -> list[tuple[int, Request, bytes | None]]:
+def _store_requests(kind: int, message: bytes) -> list[tuple[int, V3Request, bytes | None]]:
     """Return each command's kind and request, and `message` if the request is unchanged."""
     if kind in _KEY_REQUESTS:
         command_kind, read = _KEY_REQUESTS[kind]

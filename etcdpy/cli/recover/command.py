@@ -17,7 +17,7 @@ from etcdpy.store.directory.layout import has_store
 from etcdpy.store.disk.files import OsFiles, fatal_on_os_error
 from etcdpy.store.markers import recover_files
 from etcdpy.store.markers.rebuild_marker import REBUILD_NAME
-from etcdpy.store.markers.recover_files import Reply, Request, Step
+from etcdpy.store.markers.recover_files import RecoverRequest, Reply, Step
 
 #: How long a member may take to notice a request and to survey the others.
 SURVEY_TIMEOUT_S = 20.0
@@ -33,7 +33,7 @@ def _run(invocation: Invocation) -> int:
             f"found no member's data in {path}: run this on a survivor, with its --data-dir, as"
             " the member's user or as root"
         )
-    request = Request(path, secrets.token_hex(8), Step.SURVEY)
+    request = RecoverRequest(path, secrets.token_hex(8), Step.SURVEY)
     survey = _exchange(request, SURVEY_TIMEOUT_S)
     words = ["etcdpy", "recover", path]
     if not survey.may_lose_writes:
@@ -71,7 +71,7 @@ def _prompt(lost: tuple[str, ...]) -> bool:
         return False
 
 
-def _exchange(request: Request, timeout_s: float) -> Reply:
+def _exchange(request: RecoverRequest, timeout_s: float) -> Reply:
     """Send a request, print the reply and return it. Raises: FatalError if it has a problem."""
     files, began_s, reminder_s = OsFiles(), time.monotonic(), _REMINDER_INTERVAL_S
     with fatal_on_os_error("reach the member through", request.path):
@@ -107,7 +107,7 @@ def _explain_silence(path: str) -> str:
     )
 
 
-def _take_reply(files: OsFiles, request: Request) -> Reply | None:
+def _take_reply(files: OsFiles, request: RecoverRequest) -> Reply | None:
     try:
         return recover_files.take_reply(files, request)
     except (FileNotFoundError, ValueError):

@@ -15,7 +15,7 @@ from etcdpy.cli.common.interrupts import unwinding_on_signals
 from etcdpy.server.backup.archive import Archive
 from etcdpy.server.restore.continuous.choosing import Axis, Point
 from etcdpy.server.restore.continuous.listing import open_archive
-from etcdpy.server.restore.continuous.restoring import Request, rehearse, restore_member
+from etcdpy.server.restore.continuous.restoring import RestoreGoal, rehearse, restore_member
 from etcdpy.server.restore.continuous.time_parsing import ParsedTime, parse_time
 from etcdpy.server.restore.new_member import open_new_member
 from etcdpy.server.settings.config import Config
@@ -61,7 +61,7 @@ def _read_point(values: Mapping[str, Any]) -> Point | None:
     return Point(_POINT_FLAGS[given[0]], value)
 
 
-def _dry_run(archive: Archive, request: Request, config: Config) -> None:
+def _dry_run(archive: Archive, request: RestoreGoal, config: Config) -> None:
     """Show what a restore would give. A member may still be running on the data directory."""
     with unwinding_on_signals():
         restored = rehearse(archive, request)
@@ -87,7 +87,7 @@ def _run(invocation: Invocation) -> int:
 
 def _restore(invocation: Invocation) -> int:
     values = invocation.values
-    request = Request(_read_point(values), values["timeline"], values["new-revision"])
+    request = RestoreGoal(_read_point(values), values["timeline"], values["new-revision"])
     # A member's settings would reject this variable without ETCD_BACKUP_URL.
     key_variable = os.environ.pop("ETCD_BACKUP_KEY_FILE", "")
     config = invocation.load_config()

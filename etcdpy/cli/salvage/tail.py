@@ -17,7 +17,7 @@ from etcdpy.mvcc.encoded_kv import decode_kv, is_tombstone
 from etcdpy.mvcc.engine.core import FIRST_SERIAL
 from etcdpy.mvcc.engine.version_file import versions_name
 from etcdpy.mvcc.lease.requests import LeaseRevoke
-from etcdpy.pb.base import Request
+from etcdpy.pb.base import V3Request
 from etcdpy.pb.requests import DeleteRangeRequest, PutRequest
 from etcdpy.pb.txn import TxnRequest
 from etcdpy.store.engine.directory import VersionDirectory
@@ -33,7 +33,7 @@ class Step(NamedTuple):
     command: Command
 
 
-def writes_of(request: Request | None) -> list[Write]:
+def writes_of(request: V3Request | None) -> list[Write]:
     """Return the operations of a request that can change keys, in all of its branches."""
     if isinstance(request, TxnRequest):
         return [one for part in (*request.success, *request.failure) for one in writes_of(part)]

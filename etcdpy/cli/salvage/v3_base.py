@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from os.path import join
 from typing import Final
 
-from etcdpy.base.levels import V2, V3_ALARMS, V3_ENGINE
+from etcdpy.base.levels import LEVEL_V2, V3_ALARMS, V3_ENGINE
 from etcdpy.base.machine import SnapshotRow
 from etcdpy.cli.salvage.account import Revisions
 from etcdpy.cli.salvage.log import Log
@@ -42,7 +42,7 @@ class Base:
     store: Store
     index: int = 0
     term: int = 0
-    level: int = V2
+    level: int = LEVEL_V2
     revision: int = FIRST_REVISION
     newest: Newest = field(default_factory=dict)
     lost: list[Revisions] = field(default_factory=list)
@@ -90,7 +90,7 @@ def _has_all_writes(source: Source, log: Log) -> bool:
 
     An earlier release's restore began the log at 1 too; see `server.bootstrap.loading`.
     """
-    legacy_version = V2 if source.format is None else source.format.legacy_version
+    legacy_version = LEVEL_V2 if source.format is None else source.format.legacy_version
     has_gap = False
     for item in log.read_after(0):
         if not isinstance(item, Entry):
@@ -98,12 +98,12 @@ def _has_all_writes(source: Source, log: Log) -> bool:
             if item.first == 1:
                 return False
         elif machine_of(item) == KEYS:
-            return has_gap and legacy_version == V2 and source.format is not None
+            return has_gap and legacy_version == LEVEL_V2 and source.format is not None
         elif machine_of(item) == LEVEL:
             level = decode_upgrade(item.data[HEADER_BYTES:]).level
-            if level > V2:
-                return level <= legacy_version or legacy_version == V2
-    return legacy_version == V2
+            if level > LEVEL_V2:
+                return level <= legacy_version or legacy_version == LEVEL_V2
+    return legacy_version == LEVEL_V2
 
 
 class _Loader:

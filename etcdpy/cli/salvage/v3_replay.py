@@ -28,7 +28,7 @@ from etcdpy.mvcc.lease.requests import LeaseGrant, LeaseRevoke
 from etcdpy.mvcc.lease.state import Lease
 from etcdpy.mvcc.machine import NUMBER as KEYS
 from etcdpy.mvcc.store import FIRST_REVISION
-from etcdpy.pb.base import Request
+from etcdpy.pb.base import V3Request
 from etcdpy.pb.requests import TARGET_VALUE, CompactionRequest, DeleteRangeRequest, PutRequest
 from etcdpy.pb.txn import TxnRequest
 from etcdpy.server.restore.replay import Replayer
@@ -271,7 +271,7 @@ class V3Replay:
         elif not writes_of(request):
             self._replayer.apply_command(step.command, step.index, step.term)
 
-    def _prepare_leases(self, request: Request) -> None:
+    def _prepare_leases(self, request: V3Request) -> None:
         """Make up for lost grants with placeholders, whose `granted_index` is 0."""
         leases = self.store.leases
         if isinstance(request, LeaseGrant | LeaseRevoke):
@@ -301,7 +301,7 @@ class V3Replay:
         else:
             self._expected.update(dict.fromkeys(store.leases.keys_of(write.id)))
 
-    def _needs_lost_value(self, request: Request | None) -> bool:
+    def _needs_lost_value(self, request: V3Request | None) -> bool:
         if isinstance(request, PutRequest):
             return request.ignore_value and self.find_damaged(request.key) is not None
         if not isinstance(request, TxnRequest):
@@ -315,7 +315,7 @@ class V3Replay:
         return any(map(self._needs_lost_value, (*request.success, *request.failure)))
 
 
-def _values_in(request: Request | None) -> Iterator[tuple[bytes, bytes]]:
+def _values_in(request: V3Request | None) -> Iterator[tuple[bytes, bytes]]:
     """Yield the keys and values that a request puts or compares."""
     if isinstance(request, PutRequest):
         yield request.key, request.value
@@ -327,7 +327,7 @@ def _values_in(request: Request | None) -> Iterator[tuple[bytes, bytes]]:
             yield from _values_in(part)
 
 
-def _is_conditional(request: Request | None) -> bool:
+def _is_conditional(request: V3Request | None) -> bool:
     if not isinstance(request, TxnRequest):
         return False
     return bool(request.compare or request.failure) or any(map(_is_conditional, request.success))

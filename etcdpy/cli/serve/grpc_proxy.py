@@ -75,7 +75,9 @@ def run(settings: Settings) -> int:
     tune_gc()
     listening = build_client_tls(settings)
     listener = Listener(
-        listen_tcp(settings.listen_addr), is_plain=listening is None, is_tls=listening is not None
+        listen_tcp(settings.listen_addr),
+        accepts_cleartext=listening is None,
+        is_tls=listening is not None,
     )
     with ExitStack() as stack:
         stack.callback(close_listeners, [listener])

@@ -28,8 +28,8 @@ _INTERVALS_MAX: Final = 20
 
 def describe(config: Config, listeners: Sequence[Listener]) -> str:
     """Return the line for a member with these client listeners."""
-    first = min(listeners, key=lambda one: (_is_unix(one), not one.is_plain))
-    address, scheme = listening_address(first), "http" if first.is_plain else "https"
+    first = min(listeners, key=lambda one: (_is_unix(one), not one.accepts_cleartext))
+    address, scheme = listening_address(first), "http" if first.accepts_cleartext else "https"
     curl = ["curl"]
     if _is_unix(first):
         place, url = f"the socket {address}", f"{scheme}://localhost"
@@ -37,10 +37,10 @@ def describe(config: Config, listeners: Sequence[Listener]) -> str:
     else:
         host, port = split_host_port(address)
         url = f"{scheme}://{join_host_port('127.0.0.1' if host in WILDCARDS else host, port)}"
-        if not first.is_plain:  # the certificate is for the advertised name
+        if not first.accepts_cleartext:  # the certificate is for the advertised name
             url = next((u for u in config.advertise_client_urls if u.startswith("https")), url)
         place = f"{url} (on all interfaces)" if host in WILDCARDS else url
-    if not first.is_plain:
+    if not first.accepts_cleartext:
         curl.append("-k" if config.auto_tls and not config.cert_file else "--cacert CA_FILE")
         if config.client_cert_auth or config.trusted_ca_file:
             curl.append("--cert CERT_FILE --key KEY_FILE")

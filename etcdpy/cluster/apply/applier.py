@@ -45,7 +45,7 @@ _COMMAND_BYTES: Final = 512
 _HEADER_BYTES: Final = envelopes.HEADER_BYTES
 
 
-class Outcome(Protocol):
+class ResultReceiver(Protocol):
     """Receives the result of a proposal. An asyncio future satisfies this protocol."""
 
     def done(self) -> bool:
@@ -61,7 +61,7 @@ class Outcome(Protocol):
 #: A proposal of this boot that has not been applied yet: its state machine, its command, the
 #: receiver of its result, its deadline in loop time, and `proposed_bytes` including it. A class
 #: would cost a call per proposal.
-_Pending = tuple[Commands[Any], Any, Outcome, float, int]
+_Pending = tuple[Commands[Any], Any, ResultReceiver, float, int]
 #: An entry from a peer that has been decoded for validation: its data, state machine and command.
 _Decoded = tuple[bytes, Commands[Any], Any]
 
@@ -147,7 +147,7 @@ class EntryApplier:
     # Proposals
 
     def register(
-        self, machine: int, command: Any, data: bytes, result: Outcome, deadline_s: float
+        self, machine: int, command: Any, data: bytes, result: ResultReceiver, deadline_s: float
     ) -> bytes:
         """Register a proposal and return its entry data. `data` is the encoded `command`.
 

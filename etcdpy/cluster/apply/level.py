@@ -15,7 +15,7 @@ import struct
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
-from etcdpy.base.levels import LATEST, LEVELS, V2
+from etcdpy.base.levels import LATEST, LEVEL_V2, LEVELS
 from etcdpy.base.machine import UNFINISHED, EntryPosition, Progress
 
 log = logging.getLogger("etcdpy.etcdserver")
@@ -57,7 +57,7 @@ def decode(data: bytes) -> LevelUpgrade:
 
 def encode_no_op() -> bytes:
     """Encode a command that has no effect in any release."""
-    return encode(LevelUpgrade(V2, 0))
+    return encode(LevelUpgrade(LEVEL_V2, 0))
 
 
 def _ignore(level: int) -> None:
@@ -79,7 +79,7 @@ class Level:
         """
         self.number = NUMBER
         self.name = "level"
-        self.since = V2
+        self.since = LEVEL_V2
         self.notifies_each_entry = False
         self.current = current
         self._prepare = prepare

@@ -16,7 +16,7 @@ from collections.abc import Callable, Collection
 from typing import Any
 
 from etcdpy.base.errors import EtcdError
-from etcdpy.base.levels import LATEST, SELF_HEALING, V2, V3_ENGINE
+from etcdpy.base.levels import LATEST, LEVEL_V2, SELF_HEALING, V3_ENGINE
 from etcdpy.base.loops import sleep
 from etcdpy.base.tasks import spawn_restarting
 from etcdpy.cluster.apply.level import NUMBER, Level, LevelUpgrade, encode
@@ -103,10 +103,10 @@ class LevelUpgrader:
         return self._known(FOUNDING_LEVEL)
 
     def _is_first_upgrade_due(self) -> bool:
-        return self._level.current == V2 < min(self._founding_levels(), default=0)
+        return self._level.current == LEVEL_V2 < min(self._founding_levels(), default=0)
 
     def _find_upgrade(self) -> LevelUpgrade | None:
-        is_founding = self._level.current == V2 and self._age_s() > FOUNDERS_WAIT_S
+        is_founding = self._level.current == LEVEL_V2 and self._age_s() > FOUNDERS_WAIT_S
         known = self._founding_levels() if is_founding else self._known(0)
         return find_upgrade(self._level, self._status, known)
 

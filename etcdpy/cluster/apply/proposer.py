@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import Any, Protocol
 
 from etcdpy.base.errors import EtcdError
-from etcdpy.cluster.apply.applier import EntryApplier, Outcome
+from etcdpy.cluster.apply.applier import EntryApplier, ResultReceiver
 from etcdpy.cluster.apply.entries import HEADER_BYTES
 
 
@@ -42,7 +42,7 @@ class Proposer:
         """Return the log index of the proposal whose result is being set."""
         return self._applier.applied + 1
 
-    def propose(self, machine: int, command: Any, data: bytes, outcome: Outcome) -> None:
+    def propose(self, machine: int, command: Any, data: bytes, outcome: ResultReceiver) -> None:
         """Propose a command. Its result is delivered to `outcome` exactly once.
 
         `machine` is the ID of the target state machine. `data` is the encoded command, which the

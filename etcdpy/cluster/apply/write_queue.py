@@ -10,7 +10,7 @@ from typing import Any, Final, Protocol
 from etcdpy.base.balances import check_balance
 from etcdpy.base.error_texts import RAFT_INTERNAL, TOO_MANY, TOO_MANY_REQUESTS
 from etcdpy.base.errors import EtcdError
-from etcdpy.base.fair_queue import Turns
+from etcdpy.base.fair_queue import FairQueue
 from etcdpy.cluster.apply.applier import EntryApplier
 from etcdpy.cluster.apply.write_window import WRITE_BYTES, WriteWindow
 
@@ -42,7 +42,7 @@ _Queued = tuple[Write, int, float]
 
 
 class WriteQueue:
-    """Propose a client's write directly if `is_open`, and otherwise `add` it."""
+    """Propose a client's write directly if `has_room_for`, and otherwise `add` it."""
 
     def __init__(
         self,
@@ -60,7 +60,7 @@ class WriteQueue:
         self._timeout_s = timeout_s
         self._bytes_max = bytes_max
         self.window = WriteWindow()
-        self.waiting: Turns[_Queued] = Turns()
+        self.waiting: FairQueue[_Queued] = FairQueue()
         self.waiting_count = 0  # cheaper to read than the length of `waiting`
         self.is_active = True  # `advance` has work; without load, it only samples the round trip
         self._waiting_bytes = 0
@@ -68,7 +68,7 @@ class WriteQueue:
         self._was_full = False  # when that write was proposed
         self._moved_s = 0.0  # when a write last left the queue, or entered the empty one
 
-    def is_open(self, command: Any) -> bool:
+    def has_room_for(self, command: Any) -> bool:
         """Return whether a client's command need not wait."""
         applier = self._applier
         used_bytes = applier.proposed_bytes - applier.settled_bytes

@@ -92,7 +92,7 @@ class PeerPort:
             if serve_pull is not None:
                 await serve_pull(handshake, exchange)
                 return
-            peer = await self.transport.admit(handshake)
+            peer = await self.transport.accept_peer(handshake)
         except PeerConnectionError as error:
             exchange.respond(self._reject_handshake(exchange, error))
             return

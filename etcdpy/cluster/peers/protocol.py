@@ -30,7 +30,7 @@ from typing import NamedTuple
 
 from etcdpy.base.errors import PeerError
 from etcdpy.base.go.urls import UrlError, parse_urls
-from etcdpy.base.levels import DISK_SAFETY, V2
+from etcdpy.base.levels import DISK_SAFETY, LEVEL_V2
 from etcdpy.base.releases import MIN_CLUSTER_VERSION, parse_release
 from etcdpy.consensus.codec import ENTRY_BYTES_MAX
 
@@ -140,8 +140,8 @@ class Identity:
     member_id: int
     version: str  # the etcd release that this member emulates
     peer_urls: tuple[str, ...] = ()
-    level: int = V2  # the highest feature level that this member announces
-    level_min: int = V2  # the cluster's feature level, which every peer must support
+    level: int = LEVEL_V2  # the highest feature level that this member announces
+    level_min: int = LEVEL_V2  # the cluster's feature level, which every peer must support
     store_id: bytes = b""
 
 
@@ -291,7 +291,7 @@ def try_parse_id(text: str) -> int | None:
 
 def parse_level(text: str) -> int:
     """Parse a header with a feature level. Releases that do not send it count as level 1."""
-    return int(text) if _LEVEL.fullmatch(text) else V2
+    return int(text) if _LEVEL.fullmatch(text) else LEVEL_V2
 
 
 def check_versions(headers: Mapping[str, str], identity: Identity) -> str:

@@ -23,7 +23,7 @@ import msgpack
 from etcdpy.base.blocks import HEADER_BYTES, BlockHeader, ChecksumChain, read_header
 from etcdpy.base.errors import FatalError, NoSpaceError, PeerError
 from etcdpy.base.go.gotext import go_value
-from etcdpy.base.levels import V2
+from etcdpy.base.levels import LEVEL_V2
 from etcdpy.base.loops import running_loop
 from etcdpy.cluster.peers.protocol import Cause, PeerConnectionError
 from etcdpy.consensus.codec import ENTRY_BYTES_MAX, decode_messages, encode_messages
@@ -268,7 +268,7 @@ class IncomingSnapshot:
                 break
             await self._store(file, head, data)
             totals = totals.plus(head.item_count, data)
-        level = V2 if version == FIRST_VERSION else _level_in(data)
+        level = LEVEL_V2 if version == FIRST_VERSION else _level_in(data)
         if data != totals.footer(version, level):
             raise PeerError("the snapshot footer does not match the data received")
         await self._end()

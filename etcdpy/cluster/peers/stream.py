@@ -26,7 +26,7 @@ from typing import NamedTuple, Protocol
 from etcdpy.base.errors import PeerError
 from etcdpy.base.go.durations import NS_PER_S
 from etcdpy.base.histograms import Histogram
-from etcdpy.base.levels import V3
+from etcdpy.base.levels import LEVEL_V3
 from etcdpy.base.loops import running_loop
 from etcdpy.cluster.peers.failures import describe_request_error
 from etcdpy.cluster.peers.frames import (
@@ -137,7 +137,7 @@ class PeerStream(asyncio.Protocol):
 
         It is sent only if the peer supports service messages and the stream is writable.
         """
-        if self.level < V3 or self.is_full or self._close_reason is not None:
+        if self.level < LEVEL_V3 or self.is_full or self._close_reason is not None:
             return False
         self._write_short(FrameKind.SERVICE_MESSAGE, payload)
         return True

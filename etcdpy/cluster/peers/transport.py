@@ -316,7 +316,7 @@ class PeerTransport:
 
     # Incoming traffic, called by `port`
 
-    async def admit(self, handshake: Handshake) -> Peer:
+    async def accept_peer(self, handshake: Handshake) -> Peer:
         """Return the peer for an incoming handshake. Raises: PeerConnectionError if rejected.
 
         A sender that is not in the local configuration is accepted as an unknown peer. This member

@@ -6,7 +6,7 @@ end. At the feature level that uses this format, the blocks are therefore kept i
 
 from collections.abc import Callable
 
-from etcdpy.base.levels import V2
+from etcdpy.base.levels import LEVEL_V2
 from etcdpy.base.loops import to_thread
 from etcdpy.consensus.messages import SnapshotMeta
 from etcdpy.store.snapshots.file_format import PackedRows
@@ -32,7 +32,7 @@ class Spool:
 
     async def put(self, rows: PackedRows) -> None:
         """Add a block. Awaiting the write limits the caller to one block in flight."""
-        if self._level == V2:
+        if self._level == LEVEL_V2:
             self._kept.append(rows)
         else:
             await to_thread(self._write, [rows], None)
@@ -52,7 +52,7 @@ class Spool:
         """
         header, *others = last
         blocks = [header, *self._kept, *others]
-        first_meta = meta if self._level == V2 else None
+        first_meta = meta if self._level == LEVEL_V2 else None
 
         def complete() -> None:
             sync()

@@ -100,7 +100,7 @@ class Admission:
         self.account = Account()
         self.claims: dict[Call, Claim] = {}
         self.active_bytes = 0
-        self.is_busy = False  # the budget is used up or calls are queued; call `admit`
+        self.is_busy = False  # the budget is used up or calls are queued; call `dispatch_or_queue`
         self.window = SMALL_BYTES_MAX  # the initial window of the streams
         self._is_due = False
         self._queues: dict[Method, OrderedDict[Call, None]] = {}  # never holds an empty queue
@@ -110,7 +110,7 @@ class Admission:
 
     # Delayed dispatch
 
-    def admit(self, call: "Call") -> bool:
+    def dispatch_or_queue(self, call: "Call") -> bool:
         """Return whether to dispatch a complete request now; if not, it is queued for
         `dispatch`.
         """
@@ -160,7 +160,7 @@ class Admission:
         """Continue in the next event loop iteration: the caller may be applying the log."""
         if not self._is_due:
             self._is_due = True
-            sender.in_turn(None, partial(self._serve, sender))
+            sender.schedule_read(None, partial(self._serve, sender))
 
     def _serve(self, sender: "Sender") -> None:
         self._is_due = False

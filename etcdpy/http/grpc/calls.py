@@ -98,7 +98,7 @@ class Call:
             return
         self.is_input_over = True
         sender.dispatched_count += 1
-        if meter is not None and not meter.admit(self, message):
+        if meter is not None and not meter.count_and_limit(self, message):
             return
         self.has_message = True
         self.request = message

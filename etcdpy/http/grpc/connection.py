@@ -146,7 +146,7 @@ class Connection:
         self._sender.has_unprocessed_frames = True
         if not self._is_turn_due:
             self._is_turn_due = True
-            self._sender.in_turn(self._reader.token, self._take_turn, size)
+            self._sender.schedule_read(self._reader.token, self._take_turn, size)
         return self._backlog
 
     def _take_turn(self) -> None:

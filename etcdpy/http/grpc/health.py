@@ -44,7 +44,7 @@ class List(Method):
         call.reply(_ALL_SERVING)
 
 
-class Watch(Method):
+class HealthWatch(Method):
     """Streams the status of a service. The status never changes, so only one message is sent."""
 
     is_endless = True
@@ -59,5 +59,5 @@ def health_methods() -> dict[bytes, Method]:
     return {
         b"/grpc.health.v1.Health/Check": Check(),
         b"/grpc.health.v1.Health/List": List(),
-        b"/grpc.health.v1.Health/Watch": Watch(),
+        b"/grpc.health.v1.Health/Watch": HealthWatch(),
     }

@@ -78,7 +78,7 @@ class HttpCall(Call):
     def submit(self, handler: Callable[[], None]) -> None:
         """Call the request's handler now, or when the client has read enough earlier responses."""
         admission = self.sender.admission
-        if admission.is_busy and not admission.admit(self):
+        if admission.is_busy and not admission.dispatch_or_queue(self):
             self._handler = handler
         else:
             handler()

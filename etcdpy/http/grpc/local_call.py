@@ -182,7 +182,7 @@ class LocalStream:
             self._dispatch()
         else:
             self._delayed_ns = perf_counter_ns()
-            call.sender.in_turn(call.head.token, self._take_turn, sum(map(len, self._unsent)))
+            call.sender.schedule_read(call.head.token, self._take_turn, sum(map(len, self._unsent)))
 
     def _take_turn(self) -> None:
         call, waited_ns = self._call, perf_counter_ns() - self._delayed_ns

@@ -104,13 +104,13 @@ class CallMeter:
 
     # Rate limits
 
-    def admit(self, call: "Call", request: bytes) -> bool:
+    def count_and_limit(self, call: "Call", request: bytes) -> bool:
         """Return whether to dispatch a call's only request. Otherwise the call will be rejected."""
         origin, limiter = call.sender.origin, self._limiter
         if limiter is None or origin.is_internal or request == self._exempt_request:
             return True
         client = origin.v3_client(call.head.token)
-        if limiter.admit(client):
+        if limiter.take_token(client):
             return True
         self._usage.add_limited(client, self._prefix_of(request), is_write=self._is_write)
         # A client whose deadline expires would not learn that its request was not applied.
@@ -129,7 +129,7 @@ class CallMeter:
         if limiter is None or origin.is_internal:
             return True
         client = origin.v3_client(call.head.token)
-        if limiter.admit(client):
+        if limiter.take_token(client):
             return True
         call.pause_reading()
         limiter.retry_later(client, call.resume_reading)

@@ -63,7 +63,7 @@ class ReceiveQueue:
         """Continue with a message whose claim was granted, unless too little time is left."""
         call, timeout_ns = self._call, self._call.head.timeout_ns
         if self._reader.missing_bytes <= 0:
-            call.sender.in_turn(call.head.token, self.drain)
+            call.sender.schedule_read(call.head.token, self.drain)
         elif timeout_ns is not None and perf_counter_ns() - call.began_ns > timeout_ns // 2:
             call.abort(Code.RESOURCE_EXHAUSTED, TOO_MANY.decode())
         else:
@@ -127,7 +127,7 @@ class ReceiveQueue:
         try:
             while not (self._is_closed or call.waiting_bytes or self.is_reading_paused):
                 if call.sender.dispatched_count >= enough:
-                    call.sender.in_turn(call.head.token, self.drain)
+                    call.sender.schedule_read(call.head.token, self.drain)
                     break
                 is_whole = self._reader.is_whole()
                 has_memory = self._claim(is_whole)
@@ -175,7 +175,12 @@ class ReceiveQueue:
         call.sender.dispatched_count += 1
         is_first = not call.has_message
         is_charged = is_first and may_be_delayed(method)
-        if is_charged and not is_admitted and admission.is_busy and not admission.admit(call):
+        if (
+            is_charged
+            and not is_admitted
+            and admission.is_busy
+            and not admission.dispatch_or_queue(call)
+        ):
             return False
         meter = call.metrics.request_meter
         if meter is not None and method.is_stream and not meter.admit_to_stream(call):
@@ -189,7 +194,7 @@ class ReceiveQueue:
             if method.is_stream:
                 if meter is not None:
                     meter.count(call, message, 0, 0)
-            elif meter is None or meter.admit(call, message):
+            elif meter is None or meter.count_and_limit(call, message):
                 call.request = message
             else:
                 self.is_reading_paused = True  # until the rejection is sent

@@ -306,7 +306,7 @@ class Sender:
         """Schedule a callback for the next event loop iteration."""
         self._server.soon(what)
 
-    def in_turn(self, token: bytes | None, what: Callable[[], None], size: int = 0) -> None:
+    def schedule_read(self, token: bytes | None, what: Callable[[], None], size: int = 0) -> None:
         """Schedule work on the requests of the client with this token, within the read budget."""
         self._server.read_budget.wait(self.origin.v3_client(token), self, what, size)
 

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from time import monotonic
 from typing import Any, Final, NamedTuple, Protocol
 
-from etcdpy.base.fair_queue import Turns
+from etcdpy.base.fair_queue import FairQueue
 from etcdpy.http.grpc.deadlines import Deadlines
 from etcdpy.http.grpc.metering import CallMeter, Policy
 from etcdpy.http.grpc.methods import Method
@@ -176,7 +176,7 @@ class GrpcServer(SenderGroup):
         self._due: list[Sender] = []
         self._is_bulk_due = False
         self._bulk: list[Sender] = []  # those of the current flush that have queued data
-        self.send_turns: Turns[Sender] = Turns()  # those with queued data beyond the budget
+        self.send_turns: FairQueue[Sender] = FairQueue()  # those with queued data beyond the budget
         self._pinged: dict[Sender, None] = {}  # those that may owe the ACK of a bandwidth ping
 
     def add_methods(self, methods: dict[bytes, Method]) -> None:

@@ -92,7 +92,7 @@ class Connection(Channel):
     def respond_soon(self, exchange: Exchange, data: bytes) -> None:
         """Send a complete response at the end of this event loop iteration, and end its exchange.
 
-        The request must have the default framing, `wire.PLAIN`.
+        The request must have the default framing, `wire.DEFAULT_FRAMING`.
         """
         if not exchange.is_done and self.transport is not None:
             exchange.is_done = True
@@ -297,7 +297,7 @@ class Connection(Channel):
             self._stop_timer()  # this head is complete; the next one gets a new timeout
         server, fields = self.server, head.fields
         self._authorization = fields.authorization
-        framing = wire.PLAIN
+        framing = wire.DEFAULT_FRAMING
         if head.method == "HEAD" or head.is_http10 or not fields.is_keep_alive:
             framing = Framing(head.method == "HEAD", head.is_http10, fields.is_keep_alive)
         data: bytes | None = b""

@@ -95,7 +95,7 @@ class Framing(NamedTuple):
     is_keep_alive: bool = True
 
 
-PLAIN = Framing()
+DEFAULT_FRAMING = Framing()
 
 #: The JSON gateway's status for a cancelled call. It is in no RFC, so Go has no phrase for it.
 _CLIENT_CLOSED = {499: "status code 499"}
@@ -118,7 +118,7 @@ def encode(response: Response, framing: Framing, date: bytes, cors: bytes = CORS
     body = response.body
     size = len(body)
     tail = b""
-    if framing is not PLAIN or response.is_closing:
+    if framing is not DEFAULT_FRAMING or response.is_closing:
         tail = _connection_line(response, framing)
     if response.is_length_hidden:
         length = b""

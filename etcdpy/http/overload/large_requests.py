@@ -25,7 +25,7 @@ UNKNOWN_BYTES: Final = 2 * 1024 * 1024
 CONNECTION_BYTES_MAX: Final = 16 * 1024 * 1024
 
 
-class Request(Protocol):
+class ClaimOwner(Protocol):
     """The owner of a claim."""
 
     @property
@@ -68,11 +68,11 @@ class Claim:
     """One request's share of the memory. Call `receive` and `serve`, and finally `release`."""
 
     def __init__(
-        self, memory: LargeRequests, request: Request, client: Hashable, account: Account | None
+        self, memory: LargeRequests, request: ClaimOwner, client: Hashable, account: Account | None
     ) -> None:
         """Without an `account`, the request has its own socket, which is not read meanwhile."""
         self._memory = memory
-        self._request: Request | None = request
+        self._request: ClaimOwner | None = request
         self._client = client
         self._account = account
         self._receiving: memory_pool.Claim | None = None

@@ -5,7 +5,7 @@ from collections.abc import Hashable
 from time import monotonic
 from typing import Final, Protocol
 
-from etcdpy.base.fair_queue import Turns, Wait
+from etcdpy.base.fair_queue import FairQueue, Wait
 from etcdpy.base.loop_protocol import Loop
 from etcdpy.http.overload.read_slots import Reader
 from etcdpy.http.overload.stalls import CHECK_S, STALL_S, Resets, Stall
@@ -104,7 +104,7 @@ class Pool:
         self._counts: dict[Hashable, int] = {}  # of granted claims, by client and by wave
         self._accounts: dict[Hashable, _Account] = {}  # by connection
         self._changed: dict[_Account, None] = {}  # their first waiting claim may fit now
-        self._turns: Turns[_Account] = Turns()
+        self._turns: FairQueue[_Account] = FairQueue()
         self._next: _Account | None = None  # its turn has come, but its claim does not fit yet
         self._offers_reserve = False  # to all that wait
         self._is_serve_due = self._is_check_due = False

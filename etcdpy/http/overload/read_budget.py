@@ -14,7 +14,7 @@ from math import inf
 from time import perf_counter
 from typing import Final
 
-from etcdpy.base.fair_queue import Turns
+from etcdpy.base.fair_queue import FairQueue
 from etcdpy.base.system.processors import thread_time
 from etcdpy.base.tasks import report
 
@@ -52,10 +52,10 @@ class ReadBudget:
         """`soon` is the event loop's `call_soon`."""
         self._soon = soon
         self.clock = clock
-        # Turns are charged by it. A quiet connection would otherwise pay for a preemption during
-        # its turn, and wait until each of a hundred others has used as much.
+        # FairQueue are charged by it. A quiet connection would otherwise pay for a preemption
+        # during its turn, and wait until each of a hundred others has used as much.
         self.cpu_clock: Callable[[], float] = thread_time
-        self.waiting: Turns[Callable[[], None]] = Turns()
+        self.waiting: FairQueue[Callable[[], None]] = FairQueue()
         self.held_bytes = 0  # in all backlogs
         self._end_s = -inf
         self.until_s = -inf  # `_end_s`, unless others wait

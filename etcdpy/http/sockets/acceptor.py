@@ -60,7 +60,7 @@ class Listener(NamedTuple):
     """A listening socket, and whether it serves plain HTTP, TLS or both."""
 
     socket: socket.socket
-    is_plain: bool = True
+    accepts_cleartext: bool = True
     is_tls: bool = False
     file: SocketFile | None = None
     is_borrowed: bool = False  # another server will use the socket, so `close` does nothing
@@ -121,7 +121,7 @@ class Acceptor:
         self._loop = running_loop()
         self._listeners = tuple(listeners)
         self._make_protocol = make_protocol
-        self._make_plain = partial(make_protocol, PLAIN)
+        self._make_cleartext = partial(make_protocol, PLAIN)
         self._connections_max = connections_max
         self._tls = tls
         self.prefers_http1 = False  # in TLS handshakes
@@ -235,7 +235,7 @@ class Acceptor:
             if listener.is_tls:
                 is_connected = await self._connect_tls(accepted, listener, host_of(address))
             else:
-                await self._loop.connect_accepted_socket(self._make_plain, accepted)
+                await self._loop.connect_accepted_socket(self._make_cleartext, accepted)
                 is_connected = True
         except ProbeError as error:
             verification.log_rejected_connection(
@@ -268,9 +268,9 @@ class Acceptor:
         await self._loop.connect_accepted_socket(lambda: cast(asyncio.Protocol, secured), accepted)
         try:
             if not await _is_tls_handshake(secured, listener):
-                secured.start(self._make_plain(), is_plain=True)
+                secured.start(self._make_cleartext(), is_cleartext=True)
                 return True
-            silent_s = 0.0 if listener.is_plain else self._loop.time() - began_s
+            silent_s = 0.0 if listener.accepts_cleartext else self._loop.time() - began_s
             await self.handshakes.wait(host)
             tls = self._tls.preferring_http1 if self.prefers_http1 else self._tls
             await secured.shake_hands(tls.context, HANDSHAKE_TIMEOUT_S - silent_s)
@@ -297,11 +297,11 @@ async def _is_tls_handshake(secured: "TlsTransport", listener: Listener) -> bool
     """
     try:
         first = await secured.peek(
-            FIRST_BYTE_TIMEOUT_S if listener.is_plain else HANDSHAKE_TIMEOUT_S
+            FIRST_BYTE_TIMEOUT_S if listener.accepts_cleartext else HANDSHAKE_TIMEOUT_S
         )
     except OSError as error:  # EOF, a reset, or the timeout
         raise ProbeError(verification.describe_handshake_error(error)) from None
-    if first != _HANDSHAKE_RECORD and not listener.is_plain:
+    if first != _HANDSHAKE_RECORD and not listener.accepts_cleartext:
         raise NoTlsError("tls: first record does not look like a TLS handshake")
     return first == _HANDSHAKE_RECORD
 

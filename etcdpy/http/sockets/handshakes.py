@@ -6,7 +6,7 @@ otherwise block the loop for seconds, and the followers would elect another lead
 
 import asyncio
 
-from etcdpy.base.fair_queue import Turns
+from etcdpy.base.fair_queue import FairQueue
 from etcdpy.base.loops import running_loop
 from etcdpy.http.usage.clients import ADDRESS, UNIX_ADDRESS, make_client
 
@@ -22,7 +22,7 @@ class HandshakeQueue:
 
     def __init__(self) -> None:
         self._loop = running_loop()
-        self.waiting: Turns[asyncio.Future[None]] = Turns()
+        self.waiting: FairQueue[asyncio.Future[None]] = FairQueue()
         self._busy_count = 0  # for how many more iterations `_release` runs
 
     async def wait(self, host: str) -> None:

@@ -58,7 +58,9 @@ def open_listeners(
                 sock, file = _listen_unix(address, is_replaced=is_unix_replaced)
             else:
                 sock, file = listen_tcp(address, is_port_reused=is_port_reused), None
-            opened.append(Listener(sock, is_plain=False in kinds, is_tls=True in kinds, file=file))
+            opened.append(
+                Listener(sock, accepts_cleartext=False in kinds, is_tls=True in kinds, file=file)
+            )
     except ConfigError:
         close_listeners(opened)
         raise

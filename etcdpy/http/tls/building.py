@@ -60,8 +60,8 @@ def client_context(settings: TlsSettings, *, is_blocking: bool = False) -> ssl.S
     """Build a client context. Raises: TlsError."""
     if not settings.is_empty:
         _check_pair(settings)
-    is_plain = settings.is_self_signed or _is_left_to_openssl(settings)
-    context = (ssl.SSLContext if is_plain else VerifyingContext)(ssl.PROTOCOL_TLS_CLIENT)
+    is_left_to_openssl = settings.is_self_signed or _is_left_to_openssl(settings)
+    context = (ssl.SSLContext if is_left_to_openssl else VerifyingContext)(ssl.PROTOCOL_TLS_CLIENT)
     context.hostname_checks_common_name = False
     if settings.is_self_signed:
         _set_up(context, settings)

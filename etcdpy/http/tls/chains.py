@@ -14,7 +14,7 @@ from typing import NamedTuple
 from etcdpy.http.tls.constraints import has_permitted_names, has_valid_policies
 from etcdpy.http.tls.rejections import RejectionReason, rejection
 from etcdpy.http.tls.signatures import find_key, is_signed_by
-from etcdpy.http.tls.x509 import Certificate, Usage, parse_certificate
+from etcdpy.http.tls.x509 import Certificate, KeyUsage, parse_certificate
 
 #: Issuers tried for one chain, as in Go. This limits the work that an unknown client can cause.
 SIGNATURE_CHECKS_MAX = 100
@@ -36,7 +36,7 @@ class Verified(NamedTuple):
 class TrustStore:
     """The trusted certificates, and the key usage that a peer's certificate must allow."""
 
-    def __init__(self, roots: Iterable[Certificate], usage: Usage) -> None:
+    def __init__(self, roots: Iterable[Certificate], usage: KeyUsage) -> None:
         self.usage = usage
         self._roots: dict[bytes, list[Certificate]] = {}  # by subject
         for root in roots:

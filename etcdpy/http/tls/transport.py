@@ -81,12 +81,13 @@ class TlsTransport(asyncio.Transport):
         if not self._is_established:
             await self._wait(timeout_s)
 
-    def start(self, protocol: asyncio.Protocol, *, is_plain: bool = False) -> None:
+    def start(self, protocol: asyncio.Protocol, *, is_cleartext: bool = False) -> None:
         """Attach the protocol of an accepted client, and pass it what has already arrived.
 
-        If `peek` has shown that the client `is_plain`, the protocol gets the socket's transport.
+        If `peek` has shown that the client `is_cleartext`, the protocol gets the socket's
+        transport.
         """
-        transport, receiver = (self._raw, protocol) if is_plain else (self, self)
+        transport, receiver = (self._raw, protocol) if is_cleartext else (self, self)
         transport.set_protocol(protocol)
         early = self._take_early()
         try:

@@ -10,7 +10,7 @@ from etcdpy.http.tls.chains import TrustStore, Verified
 from etcdpy.http.tls.rejections import RejectionReason, rejection
 from etcdpy.http.tls.restrictions import Restrictions
 from etcdpy.http.tls.settings import TlsSettings
-from etcdpy.http.tls.x509 import Certificate, Usage, parse_certificate
+from etcdpy.http.tls.x509 import Certificate, KeyUsage, parse_certificate
 
 log = logging.getLogger("etcdpy.embed")
 
@@ -30,7 +30,7 @@ class Verifier:
             except ValueError:
                 if settings.trusted_ca_file:
                     log.warning("ignoring a malformed certificate in %s", settings.trusted_ca_file)
-        self.store = TrustStore(self.roots, Usage.CLIENT if is_server else Usage.SERVER)
+        self.store = TrustStore(self.roots, KeyUsage.CLIENT if is_server else KeyUsage.SERVER)
         self._restrictions = Restrictions(settings)
 
     def verify(self, presented: tuple[bytes, ...], host: str | None) -> Verified:

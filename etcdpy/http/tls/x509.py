@@ -22,7 +22,7 @@ _COMMON_NAME = "2.5.4.3"
 _ENCODINGS = {12: "utf-8", 18: "ascii", 19: "ascii", 20: "latin-1", 22: "ascii", 30: "utf-16-be"}
 
 
-class Usage(StrEnum):
+class KeyUsage(StrEnum):
     """Extended key usages."""
 
     SERVER = "1.3.6.1.5.5.7.3.1"
@@ -100,9 +100,9 @@ class Certificate:
     issuer_of_issuer: bytes  # from the authority key identifier; empty if it is not named there
     has_unhandled_extension: bool
 
-    def allows(self, usage: Usage) -> bool:
+    def allows(self, usage: KeyUsage) -> bool:
         """Return whether the extended key usage permits this use."""
-        return not self.usages or usage in self.usages or Usage.ANY in self.usages
+        return not self.usages or usage in self.usages or KeyUsage.ANY in self.usages
 
 
 def parse_certificate(der: bytes) -> Certificate:

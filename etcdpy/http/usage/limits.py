@@ -93,7 +93,7 @@ class RateLimiter:
         bucket = self._buckets[client] = Bucket(self._rate, self._burst)
         return bucket
 
-    def admit(self, client: Client) -> bool:
+    def take_token(self, client: Client) -> bool:
         """Take a token for a request; return False if the client has none left."""
         bucket = self._find_bucket(client)
         if bucket is None:

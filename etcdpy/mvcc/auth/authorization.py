@@ -15,7 +15,7 @@ from etcdpy.mvcc.lease.requests import LeaseRevoke
 from etcdpy.mvcc.lease.state import Lease
 from etcdpy.mvcc.store import Store
 from etcdpy.mvcc.work_budget import Work, WorkBudget
-from etcdpy.pb.base import Request
+from etcdpy.pb.base import V3Request
 from etcdpy.pb.errors import PERMISSION_DENIED, V3Error
 from etcdpy.pb.interval import KeyInterval
 from etcdpy.pb.requests import DeleteRangeRequest, PutRequest, RangeRequest
@@ -48,7 +48,7 @@ def authorize(store: Store, command: Command, budget: WorkBudget) -> Work[None] 
     return _check_leases(leases, permissions.writable, budget)
 
 
-def authorize_request(store: Store, request: Request, user: bytes, auth_revision: int) -> None:
+def authorize_request(store: Store, request: V3Request, user: bytes, auth_revision: int) -> None:
     """Check a user's key permissions for a request, without yielding. Raises: V3Error.
 
     A request that accesses no keys is allowed even for an anonymous caller.
@@ -61,7 +61,7 @@ def authorize_request(store: Store, request: Request, user: bytes, auth_revision
 
 
 def _check_intervals(
-    store: Store, request: Request, user: bytes, auth_revision: int
+    store: Store, request: V3Request, user: bytes, auth_revision: int
 ) -> list[Lease]:
     """Check the keys that a request names; return the leases whose keys remain to be checked.
 
@@ -94,7 +94,7 @@ def _check_leases(leases: list[Lease], writable: KeyRangeSet, budget: WorkBudget
         lease.covered_by = writable
 
 
-def _accesses_of(store: Store, request: Request | None) -> Iterator[Access | Lease]:
+def _accesses_of(store: Store, request: V3Request | None) -> Iterator[Access | Lease]:
     """Yield the ranges and leases that a request accesses. A lease's keys count as written."""
     if isinstance(request, RangeRequest):
         yield Access(request.interval, False)

@@ -7,7 +7,7 @@ passwords and digests instead of tokens, so the log reveals no credentials.
 from enum import IntEnum
 
 from etcdpy.pb import field_numbers, tags
-from etcdpy.pb.base import Request
+from etcdpy.pb.base import V3Request
 from etcdpy.pb.wire import MalformedError, Reader, bytes_field, number_field
 
 
@@ -28,7 +28,7 @@ class Action(IntEnum):
     LOG_IN = 12
 
 
-class UserRequest(Request):
+class UserRequest(V3Request):
     """An auth operation and its arguments. Each action uses only some of the fields.
 
     `secret` is a password hash or a token digest. For a login, `since` is the value of `User.since`

@@ -7,14 +7,14 @@ Source: spec/v3/lease.md section 3.
 from typing import Final
 
 from etcdpy.pb import field_numbers, tags
-from etcdpy.pb.base import Request
+from etcdpy.pb.base import V3Request
 from etcdpy.pb.wire import Reader, number_field
 
 #: The maximum TTL. It keeps sums of times from overflowing.
 TTL_MAX_S: Final = 9_000_000_000
 
 
-class LeaseGrant(Request):
+class LeaseGrant(V3Request):
     """A request to create a lease. The proposing member has already chosen the ID and the TTL."""
 
     __slots__ = ("id", "ttl_s")
@@ -30,7 +30,7 @@ class LeaseGrant(Request):
         return ttl + number_field(tags.LEASE_GRANT_REQUEST_ID, self.id)
 
 
-class FencedLeaseRequest(Request):
+class FencedLeaseRequest(V3Request):
     """A lease request that is valid only in one term and for one grant of the lease.
 
     The leader sets `term` and `granted_index` on its own requests. `term` guards against proposals

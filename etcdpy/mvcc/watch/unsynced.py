@@ -100,20 +100,23 @@ class _Scan:
         if full or room_bytes <= 0:
             end = revisions[at] + 1
         stop = min(bisect_left(revisions, end), at + keys_max)
-        is_plain, self.is_waiting = not self._options, False
-        if is_plain and not self._keys:
+        is_unfiltered, self.is_waiting = not self._options, False
+        if is_unfiltered and not self._keys:
             self._keys = list(map(key_of, versions))
             self._events = new_plain_events(versions, self._keys)
         find, keys, events = self._index.finder(), self._keys, self._events
         total_bytes, slice_bytes = 0, keys_max * BYTES_PER_KEY
         checked_bytes = min(room_bytes, slice_bytes)
         while at < stop:
-            groups = find(keys[at]) if is_plain else self._try_distribute(store, at)
+            groups = find(keys[at]) if is_unfiltered else self._try_distribute(store, at)
             if groups:
-                event, after = events[at] if is_plain else groups[0].events[-1], revisions[at] + 1
+                event, after = (
+                    events[at] if is_unfiltered else groups[0].events[-1],
+                    revisions[at] + 1,
+                )
                 size_bytes = len(event)
                 for group in groups:
-                    if is_plain:
+                    if is_unfiltered:
                         group.events.append(event)
                         group.size_bytes += size_bytes
                     if group.next < after:

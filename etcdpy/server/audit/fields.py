@@ -22,7 +22,7 @@ REJECTED_KEYS_BYTES_MAX: Final = 1024
 OK: Final = b',"result":"ok"'
 
 _T = TypeVar("_T")
-_is_plain: Final = re.compile(rb"[ !#-\[\]-~]*").fullmatch
+_is_json_safe: Final = re.compile(rb"[ !#-\[\]-~]*").fullmatch
 _USER_INFO: Final = re.compile(r"(?<=//).*@|^[^/]*@", re.DOTALL)
 
 
@@ -32,7 +32,7 @@ def text(name: bytes, value: bytes) -> bytes:
     If they are not UTF-8, `NAME_base64` holds them. If they are too long, `NAME_length` gives their
     full length.
     """
-    if len(value) <= TEXT_BYTES_MAX and _is_plain(value) is not None:
+    if len(value) <= TEXT_BYTES_MAX and _is_json_safe(value) is not None:
         return b',"%b":"%b"' % (name, value)
     kept, extra = value[:TEXT_BYTES_MAX], b""
     try:

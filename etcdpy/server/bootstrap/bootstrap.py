@@ -20,7 +20,7 @@ from etcdpy.base.errors import (
     FatalError,
     InterruptedFoundingError,
 )
-from etcdpy.base.levels import LATEST, V2
+from etcdpy.base.levels import LATEST, LEVEL_V2
 from etcdpy.base.system.garbage_collector import gc_paused
 from etcdpy.cluster.membership.conf_changes import change_to_add
 from etcdpy.cluster.membership.journal import Action
@@ -258,7 +258,7 @@ def create(identity: "Identity", data_dir: DataDir, limits: Limits) -> InitialSt
         tree,
         {},
         [],
-        V2,
+        LEVEL_V2,
         is_new=True,
         has_v2_quota=identity.has_v2_quota,
     )

@@ -19,7 +19,7 @@ from etcdpy.base.errors import ConfigError
 from etcdpy.base.go.os_errors import describe_error
 from etcdpy.base.go.strconv import UINT64_MAX
 from etcdpy.base.go.urls import parse_client_urls, parse_urls
-from etcdpy.base.levels import V2
+from etcdpy.base.levels import LEVEL_V2
 from etcdpy.base.libraries import aiohttp
 from etcdpy.base.log_thinning import LogThinner
 from etcdpy.base.loops import running_loop
@@ -64,7 +64,9 @@ class RunningCluster:
     is_etcdpy: bool = True  # False if the response came from etcd itself
     url: str = field(default="", compare=False)  # the peer URL that responded
     has_v2_quota: bool = field(default=False, compare=False)  # as in `bootstrap.Identity`
-    level: int = field(default=V2, compare=False)  # the feature level, if the member reports it
+    level: int = field(
+        default=LEVEL_V2, compare=False
+    )  # the feature level, if the member reports it
 
     def __str__(self) -> str:
         """Format the cluster as in etcd's error messages."""

@@ -9,7 +9,7 @@ from functools import partial
 from typing import Any, NamedTuple
 
 from etcdpy.base.errors import ContentError
-from etcdpy.base.levels import V2
+from etcdpy.base.levels import LEVEL_V2
 from etcdpy.cluster.apply.entries import HEADER_BYTES
 from etcdpy.cluster.apply.level import NUMBER as LEVEL
 from etcdpy.cluster.apply.level import decode as decode_upgrade
@@ -99,15 +99,17 @@ def _was_restored(data_dir: DataDir, choice: RecoveryPoint) -> bool:
     upgrade entry before them. In any other log, the upgrade entry precedes the first v3 command.
     """
     legacy_version = data_dir.description.legacy_version
-    if legacy_version == V2:
+    if legacy_version == LEVEL_V2:
         return False
     for entry in read_entries(data_dir.files, choice.log, choice.log.end.index):
         if entry.kind == EntryKind.NORMAL and entry.data:
             machine = entry.data[HEADER_BYTES - 1]
             if machine == KEYS:
                 return True
-            level = decode_upgrade(entry.data[HEADER_BYTES:]).level if machine == LEVEL else V2
-            if level > V2:  # an upgrade to level 1 is a no-op
+            level = (
+                decode_upgrade(entry.data[HEADER_BYTES:]).level if machine == LEVEL else LEVEL_V2
+            )
+            if level > LEVEL_V2:  # an upgrade to level 1 is a no-op
                 # If the first upgrade goes beyond an earlier format, no entry led to that format.
                 return level > legacy_version
     # Receiving a snapshot also upgrades the format version, before the snapshot replaces the log. A

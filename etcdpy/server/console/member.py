@@ -17,7 +17,7 @@ from etcdpy.server.console.session import describe_session
 from etcdpy.server.console.site import PAGE_PATH, Site
 from etcdpy.server.console.v2_browsing import BROWSE_PATH, serve_browsing
 from etcdpy.server.monitoring.report.reporter import Reporter
-from etcdpy.server.router import ExchangeHandler, HttpServer
+from etcdpy.server.router import ExchangeHandler, Router
 from etcdpy.server.settings.config import Config
 from etcdpy.server.v2.backend import Backend
 
@@ -31,7 +31,7 @@ class Console:
         self,
         config: Config,
         backend: Backend,
-        server: HttpServer,
+        server: Router,
         gateway: ExchangeHandler,
         reporter: Reporter,
     ) -> None:

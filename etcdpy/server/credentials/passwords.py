@@ -17,7 +17,7 @@ from typing import Any
 
 from etcdpy.base.error_texts import RAFT_INTERNAL, TOO_MANY
 from etcdpy.base.errors import EtcdError
-from etcdpy.base.fair_queue import Turns
+from etcdpy.base.fair_queue import FairQueue
 from etcdpy.base.libraries import bcrypt
 from etcdpy.base.loops import running_loop, to_thread
 from etcdpy.base.system.processors import usable_count
@@ -80,7 +80,7 @@ class Passwords:
         self._cost = cost
         self._digest = new_keyed_hasher()
         self._jobs: dict[Hashable, _Job] = {}  # queued or running, by key
-        self.waiting: Turns[tuple[_Job, Hashable]] = Turns()  # each job with its client
+        self.waiting: FairQueue[tuple[_Job, Hashable]] = FairQueue()  # each job with its client
         self._running_count = 0
         self._workers: set[asyncio.Task[Any] | None] = set()
 

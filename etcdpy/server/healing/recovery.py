@@ -27,7 +27,7 @@ from etcdpy.server.replica.replica import Replica
 from etcdpy.store.disk.files import OsFiles
 from etcdpy.store.markers import recover_files
 from etcdpy.store.markers.peer_records import AdmissionState
-from etcdpy.store.markers.recover_files import Reply, Request, Step
+from etcdpy.store.markers.recover_files import RecoverRequest, Reply, Step
 from etcdpy.tree.lost_stores import label_of
 from etcdpy.tree.stored_membership import Member, list_members
 
@@ -47,7 +47,7 @@ CompareBackup = Callable[[], Awaitable[tuple[bool, tuple[str, ...]]]]
 class Order(NamedTuple):
     """A confirmed recovery. The command still waits for the reply to `request`."""
 
-    request: Request
+    request: RecoverRequest
     plan: Plan
     own: Survivor
 
@@ -96,7 +96,7 @@ class Surveyor:
                     return
                 await to_thread(send_reply, request, outcome)
 
-    async def _handle(self, request: Request) -> Reply | Order:
+    async def _handle(self, request: RecoverRequest) -> Reply | Order:
         offer, self._offer = self._offer, None
         # Set before the survey, so that of two survivors at least one sees the other's recovery.
         self._is_recovering = request.step is Step.CONFIRM
@@ -188,14 +188,14 @@ def send_survivor(exchange: Exchange, own: Survivor) -> None:
     exchange.respond(wire.Response(200, wire.JSON_TYPE, own.encode()))
 
 
-def _find_requests(path: str) -> list[Request]:
+def _find_requests(path: str) -> list[RecoverRequest]:
     try:
         return recover_files.find_requests(OsFiles(), path)
     except OSError:  # such as a lack of descriptors; the store reports a failed disk
         return []
 
 
-def send_reply(request: Request, reply: Reply) -> None:
+def send_reply(request: RecoverRequest, reply: Reply) -> None:
     """Reply to the command. This blocks."""
     try:
         recover_files.respond(OsFiles(), request, reply)

@@ -17,7 +17,7 @@ from etcdpy.http.grpc.calls import Call
 from etcdpy.http.grpc.methods import RpcError
 from etcdpy.pb.messages.api_status import ResizeRequest, ResizeResponse
 from etcdpy.server.settings.flags.healing import CLUSTER_SIZE_MAX
-from etcdpy.server.v2.member_backend import OwnMember
+from etcdpy.server.v2.member_backend import V2Backend
 from etcdpy.server.v3.async_methods import AsyncMethod
 from etcdpy.server.v3.backend import Backend
 from etcdpy.server.v3.context import ServiceContext
@@ -31,7 +31,7 @@ from etcdpy.tree.stored_membership import Member
 class Resize(AsyncMethod):
     """Sets the number of voters that the cluster keeps. It needs the root role."""
 
-    def __init__(self, v3: Backend, v2: OwnMember, level: Level) -> None:
+    def __init__(self, v3: Backend, v2: V2Backend, level: Level) -> None:
         loop = running_loop()
         self._context = ServiceContext(v3, Scheduler(loop.call_soon, loop.time), v2.response_memory)
         self._v2 = v2
@@ -40,7 +40,7 @@ class Resize(AsyncMethod):
     async def run(self, call: Call, message: bytes) -> None:
         """Handle a call. Raises: MalformedError, RpcError."""
         request, v2 = ResizeRequest.read(message), self._v2
-        self._context.admit(call)
+        self._context.check_available(call)
         try:
             await wait_for_read_index(self._context.backend)
             self._context.check_root(call)

@@ -25,7 +25,7 @@ from etcdpy.server.v2.audit.keys import KeysAudit
 from etcdpy.server.v2.audit.routes import Identities, RouteAudit
 from etcdpy.server.v2.auth.access import read_basic
 from etcdpy.server.v2.auth.store import USERS, path_of
-from etcdpy.server.v2.member_backend import OwnMember
+from etcdpy.server.v2.member_backend import V2Backend
 from etcdpy.server.v3.audit.calls import CallAudit
 from etcdpy.server.v3.audit.proposals import ProposalAudit
 from etcdpy.server.v3.lease.lessor import Lessor
@@ -59,7 +59,7 @@ def attach_audit(
     servers: Servers,
     replica: Replica,
     *,
-    v2: OwnMember,
+    v2: V2Backend,
     v3: V3Backend,
     lessor: Lessor,
 ) -> None:
@@ -88,7 +88,7 @@ def _record_action(log: AuditLog, action: Action, member_id: int, detail: str) -
 class _Users:
     """Finds the user whose credentials a request carries, without checking a password."""
 
-    def __init__(self, v2: OwnMember, v3: V3Backend) -> None:
+    def __init__(self, v2: V2Backend, v3: V3Backend) -> None:
         self._v2 = v2
         self._v3 = v3
 

@@ -168,7 +168,7 @@ class BackupGuard:
             member = asyncio.run(NewMember.begin(config, data_dir, NewCluster(own.id, (own,))))
             if diallers is not None:
                 member.before_finish = partial(_admit_as_sole_founder, data_dir, diallers)
-            restored = restoring.restore_member(member, self._archive, restoring.Request())
+            restored = restoring.restore_member(member, self._archive, restoring.RestoreGoal())
         return (
             f"restored {restored.moment} of backup timeline {restored.timeline}, because no member"
             f" had data; the new revision is {restored.new_revision}"

@@ -1,4 +1,4 @@
-"""`StandingMonitor`: finds out whether the cluster goes on without this member, and acts on that.
+"""`LeftBehindMonitor`: finds out whether the cluster goes on without this member, and acts on that.
 
 A member that is in trouble asks its peers for their activity samples, which every release sends.
 
@@ -24,14 +24,14 @@ from etcdpy.server.monitoring.report.collector import Collector
 from etcdpy.server.monitoring.report.sample import Sample
 from etcdpy.server.replica.replica import Replica
 from etcdpy.server.settings.config import Config
-from etcdpy.server.v2.member_backend import OwnMember
+from etcdpy.server.v2.member_backend import V2Backend
 from etcdpy.server.v3.require_leader import LeaderMonitor
 from etcdpy.tree.stored_membership import Member
 
 if TYPE_CHECKING:
     from etcdpy.server.monitoring.certificates import CertificateMonitor
 
-#: How often `StandingMonitor.tick` is to be called.
+#: How often `LeftBehindMonitor.tick` is to be called.
 INTERVAL_S: Final = 0.25
 
 #: How long a dial counts as recent. A peer that is rejected dials at least once a second.
@@ -51,7 +51,7 @@ _DISK_STATES: Final = (State.STUCK, State.STALLED, State.FULL)
 _REFUSAL: Final = "etcdserver: the cluster advances without this member: "
 
 
-class StandingMonitor:
+class LeftBehindMonitor:
     """Create it on the loop. Once Raft runs, call `tick` every `INTERVAL_S`."""
 
     def __init__(
@@ -62,7 +62,7 @@ class StandingMonitor:
         collector: Collector,
         streams: LeaderMonitor,
         *,
-        v2: OwnMember,
+        v2: V2Backend,
         certificates: "CertificateMonitor | None",
     ) -> None:
         self._replica = replica

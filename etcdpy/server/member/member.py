@@ -175,9 +175,9 @@ class Member:
         )
         self._servers.clients.set_connections_max(min(config.connections_max or left, left))
 
-    def _make_backends(self) -> tuple[v2.OwnMember, v3.V3Backend]:
+    def _make_backends(self) -> tuple[v2.V2Backend, v3.V3Backend]:
         config, replica, cluster = self._config, self.replica, self.cluster
-        v2_backend = v2.OwnMember(
+        v2_backend = v2.V2Backend(
             config,
             replica,
             cluster.members,
@@ -289,7 +289,7 @@ class Member:
         guard_both_apis(self.v2, v3_root, methods)
         self._api_status = ApiStatus(self.v2, v3_root, serves_v2=config.enable_v2)
         self.reporter = Reporter(self.monitor.sources, self.usage, own, self._tls.dialing)
-        self._standing = left_behind.StandingMonitor(
+        self._standing = left_behind.LeftBehindMonitor(
             config,
             replica,
             self.cluster.members,

@@ -222,7 +222,7 @@ def _log_service(listener: Listener) -> None:
     Scripts wait for the words of etcd 3.4 or for those of later releases, so both are logged.
     """
     address = listening_address(listener)
-    if listener.is_plain:
+    if listener.accepts_cleartext:
         embed_log.log(
             NOTICE,
             "serving insecure client requests on %s, this is strongly discouraged!",

@@ -29,7 +29,7 @@ from etcdpy.server.member.route_tables import (
     PEER_ROUTES,
 )
 from etcdpy.server.monitoring.report.reporter import Reporter
-from etcdpy.server.router import HOLD_INTERVAL_S, ExchangeHandler, HttpServer
+from etcdpy.server.router import HOLD_INTERVAL_S, ExchangeHandler, Router
 from etcdpy.server.settings.config import Config
 from etcdpy.server.v2.backend import Backend
 from etcdpy.server.v2.routes import ExchangeRoute, Routes
@@ -86,7 +86,7 @@ class Servers:
             operations_max=config.max_txn_ops,
         )
         gateway = make_gateway(has_challenge=backend.reported.has_3_6)
-        self.clients = HttpServer(
+        self.clients = Router(
             backend,
             _client_routes(config),
             limits=limits,
@@ -98,7 +98,7 @@ class Servers:
         self.clients.early_targets = _PROBES
         self.clients.find_obstacle = lambda: condition.refusal if condition.current.remedy else ""
         self.clients.hold_s = config.request_timeout_s - 2 * HOLD_INTERVAL_S
-        self.peers = HttpServer(
+        self.peers = Router(
             backend,
             PEER_ROUTES,
             cors=b"",
@@ -110,7 +110,7 @@ class Servers:
                 ExchangeRoute.JOIN: joins,
             },
         )
-        self._metrics = HttpServer(
+        self._metrics = Router(
             backend, METRICS_ROUTES, cors=b"", limits=limits, connections_max=others_max
         )
         self.by_name = {"client": self.clients, "metrics": self._metrics, "peer": self.peers}

@@ -8,7 +8,7 @@ from etcdpy.server.monitoring.metrics.sources import MetricSources
 
 
 class Queue(Protocol):
-    """A queue such as `Turns`, whose clients are `Client`s except for the member's own work."""
+    """A queue such as `FairQueue`, whose clients are `Client`s except for the member's own work."""
 
     def list_waits(self) -> list[Wait]:
         """Return the clients that wait."""

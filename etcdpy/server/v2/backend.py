@@ -4,7 +4,7 @@ from collections.abc import Collection, Mapping
 from typing import Any, NamedTuple, Protocol
 
 from etcdpy.base.reported_version import ReportedVersion
-from etcdpy.cluster.apply.applier import Outcome
+from etcdpy.cluster.apply.applier import ResultReceiver
 from etcdpy.cluster.apply.write_queue import WriteQueue
 from etcdpy.http.overload.response_memory import ResponseMemory
 from etcdpy.server.v2.auth.access import Authorizer
@@ -100,7 +100,7 @@ class Backend(Storage, Protocol):
     def applying_index(self) -> int:
         """Return the log index of the command whose outcome is being set."""
 
-    def submit(self, command: Command, outcome: Outcome) -> None:
+    def submit(self, command: Command, outcome: ResultReceiver) -> None:
         """Replicate and apply `command`, then set its result or error on `outcome` exactly once.
 
         Raises: EtcdError TOO_MANY_REQUESTS if too many requests are pending, QUOTA_EXCEEDED if the

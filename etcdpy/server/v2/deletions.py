@@ -5,7 +5,7 @@ from typing import Any
 
 from etcdpy.base.error_texts import RAFT_INTERNAL
 from etcdpy.base.errors import EtcdError
-from etcdpy.cluster.apply.applier import Outcome
+from etcdpy.cluster.apply.applier import ResultReceiver
 from etcdpy.http.exchange import Exchange
 from etcdpy.http.usage.deletions import RANGE_KEYS_MIN, Deleter, DeletionLog
 from etcdpy.http.usage.prefixes import V2
@@ -24,7 +24,7 @@ class RecordedDeletion:
         backend: Backend,
         exchange: Exchange,
         command: Command,
-        outcome: Outcome,
+        outcome: ResultReceiver,
     ) -> None:
         origin = exchange.connection.origin
         self._deleter = Deleter(

@@ -10,7 +10,7 @@ from typing import Final
 from etcdpy.base.error_texts import KEY_EXISTS
 from etcdpy.base.errors import EtcdError
 from etcdpy.base.loops import running_loop
-from etcdpy.cluster.apply.applier import Outcome
+from etcdpy.cluster.apply.applier import ResultReceiver
 from etcdpy.cluster.apply.proposer import Proposer
 from etcdpy.tree import stored_membership
 from etcdpy.tree.command import Command, encode
@@ -26,11 +26,13 @@ _REPEAT_S_MAX: Final = 5.0
 
 
 class InOrderWrite:
-    """The `Outcome` of a POST. It passes the result of the last attempt on to `outcome`."""
+    """The `ResultReceiver` of a POST. It passes the result of the last attempt on to `outcome`."""
 
     __slots__ = ("_command", "_deadline_s", "_outcome", "_proposer", "_tree")
 
-    def __init__(self, command: Command, outcome: Outcome, tree: Tree, proposer: Proposer) -> None:
+    def __init__(
+        self, command: Command, outcome: ResultReceiver, tree: Tree, proposer: Proposer
+    ) -> None:
         self._command = command
         self._outcome = outcome
         self._tree = tree
@@ -75,7 +77,7 @@ class InOrderWrite:
 
 
 class _Unwanted:
-    """An `Outcome` that discards the result."""
+    """An `ResultReceiver` that discards the result."""
 
     def done(self) -> bool:
         return True

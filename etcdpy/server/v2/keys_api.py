@@ -17,7 +17,7 @@ from etcdpy.base.error_texts import KEY_NOT_FOUND, RAFT_INTERNAL
 from etcdpy.base.errors import EtcdError
 from etcdpy.base.http_defaults import BODY_BYTES_MAX
 from etcdpy.base.loops import running_loop, to_thread
-from etcdpy.cluster.apply.applier import Outcome
+from etcdpy.cluster.apply.applier import ResultReceiver
 from etcdpy.http.exchange import Exchange
 from etcdpy.http.messages.body_buffer import BodyError
 from etcdpy.http.messages.request_head import CHUNKED
@@ -29,7 +29,7 @@ from etcdpy.server.v2.deletions import RecordedDeletion
 from etcdpy.server.v2.events import render_read, render_value
 from etcdpy.server.v2.listing import ListingSender
 from etcdpy.server.v2.metering import Metering
-from etcdpy.server.v2.plans import RAW_PREFIX, KeysRenderer, Plan, Read, Watch, Write
+from etcdpy.server.v2.plans import RAW_PREFIX, KeysRenderer, Plan, ReadPlan, WatchPlan, WritePlan
 from etcdpy.server.v2.responses import KeysResponses, PendingWrite
 from etcdpy.server.v2.traffic import QUORUM_GET
 from etcdpy.server.v2.waiting import ChangeWait
@@ -78,16 +78,16 @@ class KeysApi:
 
     # Parsing and authorization
 
-    def serve(self, exchange: Exchange, *, is_plain: bool = False) -> None:
+    def serve(self, exchange: Exchange, *, is_json_safe: bool = False) -> None:
         """Handle a request, responding immediately or once its result is available.
 
-        `is_plain` is true if the path is under `/v2/keys`, and needs no JSON escaping.
+        `is_json_safe` is true if the path is under `/v2/keys`, and needs no JSON escaping.
         """
         head, path, query = exchange.head, exchange.path, exchange.query
         method = head.method
         if head.fields.is_from_browser and exchange.cors and plans.EXPOSED not in exchange.cors:
             exchange.cors += plans.EXPOSED
-        if is_plain and not query and method == "GET":
+        if is_json_safe and not query and method == "GET":
             # Call `is_enabled` once per request: as in etcd, it counts in `/v2/stats/store`.
             if not self._authorizer.store.is_enabled() or self._authorize(None, exchange):
                 self._read_value(exchange, path[_PREFIX_SIZE:])
@@ -101,7 +101,9 @@ class KeysApi:
         try:
             request = _new_request((method, path, query, content_type, form, b"", False))
             now_ns = self._backend.now_ns()
-            plan = plans.parse(request, now_ns) if is_plain else _parse(request, exchange, now_ns)
+            plan = (
+                plans.parse(request, now_ns) if is_json_safe else _parse(request, exchange, now_ns)
+            )
         except EtcdError as error:
             self.responses.reject(error, exchange)
             return
@@ -166,7 +168,7 @@ class KeysApi:
         None for a GET without parameters, the most common request.
         """
         key = plans.key_of(exchange.path)  # as requested, not normalized
-        is_write = isinstance(plan, Write)
+        is_write = isinstance(plan, WritePlan)
         is_recursive = plan is not None and plan.is_recursive
         try:
             pending = self._authorizer.authorize_key(exchange.caller, key, is_write, is_recursive)
@@ -174,7 +176,7 @@ class KeysApi:
             self.responses.reject(error, exchange)
             return False
         if pending is not None:
-            plan = Read(KEYS_ROOT + key) if plan is None else plan
+            plan = ReadPlan(KEYS_ROOT + key) if plan is None else plan
             self._spawn(exchange, self._run_checked(plan, pending, exchange))
         return pending is None
 
@@ -193,7 +195,7 @@ class KeysApi:
         """Execute an authorized request."""
         backend, method = self._backend, exchange.head.method
         try:
-            if isinstance(plan, Read):
+            if isinstance(plan, ReadPlan):
                 if not plan.is_quorum:
                     self._traffic.received[method] += 1
                     self._read(plan, exchange, method)
@@ -204,22 +206,22 @@ class KeysApi:
                 backend.linearized().add_done_callback(
                     partial(self._read_linearized, plan, exchange)
                 )
-            elif isinstance(plan, Write):
+            elif isinstance(plan, WritePlan):
                 self._traffic.received[method] += 1
-                if backend.writes.is_open(plan.command):
+                if backend.writes.has_room_for(plan.command):
                     self.submit(plan, exchange)
                 else:
                     self._queue(plan, exchange)
             else:
                 self._watch(plan, exchange)
         except EtcdError as error:
-            is_left_behind = isinstance(plan, Watch) and error.code == RAFT_INTERNAL
+            is_left_behind = isinstance(plan, WatchPlan) and error.code == RAFT_INTERNAL
             self.responses.fail(error, exchange, method, is_left_behind=is_left_behind)
 
-    def submit(self, plan: Write, exchange: Exchange) -> None:
+    def submit(self, plan: WritePlan, exchange: Exchange) -> None:
         """Propose a write, and respond once it is applied. Raises: EtcdError."""
         command = plan.command
-        pending: Outcome = PendingWrite(self.responses, plan, exchange)
+        pending: ResultReceiver = PendingWrite(self.responses, plan, exchange)
         if exchange.head.method == "DELETE" and self._metering is not None:
             deletions = self._metering.deletions
             pending = RecordedDeletion(deletions, self._backend, exchange, command, pending)
@@ -227,7 +229,7 @@ class KeysApi:
             pending = self._audit.wrap(exchange, command, pending)
         self._backend.submit(command, pending)
 
-    def _queue(self, plan: Write, exchange: Exchange) -> None:
+    def _queue(self, plan: WritePlan, exchange: Exchange) -> None:
         connection = exchange.connection
         client = connection.origin.v2_client(exchange.head.fields.authorization)
         size_bytes = len(exchange.path) + len(exchange.query) + len(exchange.data)
@@ -238,12 +240,12 @@ class KeysApi:
         self._traffic.received["GET"] += 1
         found = find_value(self._tree, KEYS_ROOT + key)
         if found is None:
-            self._read(Read(KEYS_ROOT + key), exchange, "GET")
+            self._read(ReadPlan(KEYS_ROOT + key), exchange, "GET")
             return
         body = render_value(key, found.value, found.modified_index, found.created_index)
         self.responses.respond(200, self._tree.index, body, exchange, "GET")
 
-    def _read(self, plan: Read, exchange: Exchange, method: str) -> None:
+    def _read(self, plan: ReadPlan, exchange: Exchange, method: str) -> None:
         """Serve a read from the current state of the tree."""
         if plan.is_recursive:
             self._traffic.recursive_reads_count += 1
@@ -268,7 +270,7 @@ class KeysApi:
             self.responses.respond(200, tree.index, body, exchange, method)
 
     def _read_linearized(
-        self, plan: Read, exchange: Exchange, linearized: "asyncio.Future[int]"
+        self, plan: ReadPlan, exchange: Exchange, linearized: "asyncio.Future[int]"
     ) -> None:
         """Serve a quorum read, now that this member has applied all earlier acknowledged writes."""
         if linearized.cancelled():  # the member is stopping
@@ -283,7 +285,7 @@ class KeysApi:
         elif not exchange.is_done:
             self._wait_for_change(plan, plan.after, exchange)
 
-    def _wait_for_change(self, plan: Read, after: int, exchange: Exchange) -> None:
+    def _wait_for_change(self, plan: ReadPlan, after: int, exchange: Exchange) -> None:
         """Serve a read once its path has changed. The client is then authorized again."""
         backend = self._backend
         is_due = not after or exchange.connection.is_half_closed
@@ -300,7 +302,7 @@ class KeysApi:
         resume, unwatch = self._run_if_allowed, backend.unwatch
         ChangeWait(plan, watcher, exchange, resume=resume, unwatch=unwatch, usage=usage)
 
-    def _watch(self, plan: Watch, exchange: Exchange) -> None:
+    def _watch(self, plan: WatchPlan, exchange: Exchange) -> None:
         """Begin a watch. Raises: EtcdError EVENT_INDEX_CLEARED."""
         if exchange.is_done:  # the client left during its password check; nothing would unwatch
             return
@@ -316,7 +318,7 @@ class KeysApi:
         render = self._render_event
         feed = WatchFeed(watcher, exchange, render, backend.unwatch, self._replays, usage=usage)
         headers = self._renderer.head_lines(watcher.start_index, backend.raft_status())
-        feed.start(headers, is_plain=plan.is_plain, heartbeat_s=plan.heartbeat_s)
+        feed.start(headers, may_skip_events=plan.may_skip_events, heartbeat_s=plan.heartbeat_s)
 
 
 def _parse(request: Request, exchange: Exchange, now_ns: int) -> Plan:
@@ -330,7 +332,7 @@ class _QueuedWrite:
 
     __slots__ = ("_api", "_exchange", "_plan")
 
-    def __init__(self, api: KeysApi, plan: Write, exchange: Exchange) -> None:
+    def __init__(self, api: KeysApi, plan: WritePlan, exchange: Exchange) -> None:
         self._api = api
         self._plan = plan
         self._exchange = exchange

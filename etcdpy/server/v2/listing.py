@@ -20,7 +20,7 @@ from etcdpy.http.overload.response_memory import ResponseMemory, TaskHolder
 from etcdpy.server.v2.backend import Backend
 from etcdpy.server.v2.listing_body import SHARED_BYTES_MAX, SLICE_BYTES, ListingBody, SharedBodies
 from etcdpy.server.v2.metering import Metering
-from etcdpy.server.v2.plans import KeysRenderer, Read
+from etcdpy.server.v2.plans import KeysRenderer, ReadPlan
 from etcdpy.server.v2.raw import CONTENT_HEADERS
 
 log = logging.getLogger("etcdpy.etcdserver.api.v2http")
@@ -69,7 +69,7 @@ class ListingSender:
         self._slice_lock = asyncio.Lock()  # held for each slice; first come, first served
 
     def render_or_send(
-        self, plan: Read, exchange: Exchange, method: str, now_ns: int
+        self, plan: ReadPlan, exchange: Exchange, method: str, now_ns: int
     ) -> bytes | None:
         """Return the body of an existing directory's listing if it is short, or else send it."""
         backend = self._backend

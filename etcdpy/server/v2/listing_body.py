@@ -10,7 +10,7 @@ from typing import Final
 
 from etcdpy.base.loops import running_loop
 from etcdpy.server.v2 import events, raw
-from etcdpy.server.v2.plans import Read
+from etcdpy.server.v2.plans import ReadPlan
 from etcdpy.tree.frozen_listing import FrozenListing
 from etcdpy.tree.reading import may_have_changed, may_have_changed_below
 from etcdpy.tree.tree import Tree
@@ -35,7 +35,7 @@ class ListingBody:
 
     __slots__ = ("_is_rendered", "_kept", "_pieces", "holders_count", "listing", "whole")
 
-    def __init__(self, tree: Tree, plan: Read, now_ns: int) -> None:
+    def __init__(self, tree: Tree, plan: ReadPlan, now_ns: int) -> None:
         listing = self.listing = FrozenListing(
             tree, plan.path, is_recursive=plan.is_recursive, is_sorted=plan.is_sorted, now_ns=now_ns
         )
@@ -91,9 +91,9 @@ class SharedBodies:
     def __init__(self, tree: Tree) -> None:
         self._tree = tree
         #: With the last store index at which each was still current.
-        self._bodies: dict[Read, tuple[ListingBody, int]] = {}
+        self._bodies: dict[ReadPlan, tuple[ListingBody, int]] = {}
 
-    def open(self, plan: Read, now_ns: int) -> ListingBody:
+    def open(self, plan: ReadPlan, now_ns: int) -> ListingBody:
         """Return the present listing of a directory, which other readers may hold too."""
         tree = self._tree
         known = self._bodies.get(plan)
@@ -108,13 +108,13 @@ class SharedBodies:
         self._bodies[plan] = (body, tree.index)
         return body
 
-    def _is_outdated(self, plan: Read, body: ListingBody, index: int) -> bool:
+    def _is_outdated(self, plan: ReadPlan, body: ListingBody, index: int) -> bool:
         if body.listing.is_invalidated or may_have_changed(self._tree, plan.path, index):
             return True
         # JSON shows the directories that were created as the parents of a hidden key.
         return not plan.is_raw and may_have_changed_below(self._tree, plan.path, index)
 
-    def _expire(self, plan: Read, body: ListingBody) -> None:
+    def _expire(self, plan: ReadPlan, body: ListingBody) -> None:
         known = self._bodies.get(plan)
         if known is not None and known[0] is body:
             del self._bodies[plan]

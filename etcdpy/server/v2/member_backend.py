@@ -12,7 +12,7 @@ from etcdpy.base.error_texts import RAFT_INTERNAL, TOO_MANY_REQUESTS
 from etcdpy.base.errors import EtcdError
 from etcdpy.base.loops import running_loop
 from etcdpy.base.reported_version import ReportedVersion
-from etcdpy.cluster.apply.applier import Outcome
+from etcdpy.cluster.apply.applier import ResultReceiver
 from etcdpy.cluster.membership.members import Cluster
 from etcdpy.cluster.membership.reconfiguration import Reconfiguration
 from etcdpy.consensus.messages import Role
@@ -33,7 +33,7 @@ from etcdpy.tree.stored_membership import Member
 from etcdpy.tree.watch import Watcher
 
 
-class OwnMember:
+class V2Backend:
     """Implements `backend.Backend`, which documents the methods. `Member` sets `monitor`."""
 
     monitor: Monitor
@@ -96,8 +96,8 @@ class OwnMember:
     def applying_index(self) -> int:
         return self._proposer.applying_index()
 
-    def submit(self, command: Command, outcome: Outcome) -> None:
-        self._quota.admit(command)
+    def submit(self, command: Command, outcome: ResultReceiver) -> None:
+        self._quota.check_room(command)
         if command.is_unique:
             outcome = InOrderWrite(command, outcome, self.tree, self._proposer)
         self._propose(NUMBER, command, encode(command), outcome)
@@ -127,7 +127,7 @@ class OwnMember:
         self._watch_refusal = refusal
         for watcher in list(self.tree.hub.watchers()) if refusal else ():
             if watcher.owner is not None:
-                watcher.owner.send_away()
+                watcher.owner.abort_if_resumable()
 
     def members(self) -> list[Member]:
         return self._cluster.members

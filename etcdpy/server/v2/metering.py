@@ -76,13 +76,13 @@ class Metering:
         assert prefix is not None
         return self._usage.open_watch(_client_of(exchange), prefix)
 
-    def admit(self, exchange: Exchange) -> bool:
+    def count_and_limit(self, exchange: Exchange) -> bool:
         """Return whether to serve a request. Otherwise it will be rejected."""
         limiter = self._limiter
         if limiter is None:
             return True
         client = _client_of(exchange)
-        if limiter.admit(client):
+        if limiter.take_token(client):
             return True
         is_write = exchange.head.method not in _READS
         self._usage.add_limited(client, _find_prefix(exchange), is_write=is_write)

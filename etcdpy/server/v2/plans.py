@@ -50,11 +50,7 @@ _UPDATE: Final = CommandKind.UPDATE
 _COMPARE_AND_SWAP: Final = CommandKind.COMPARE_AND_SWAP
 
 
-# Builds a command from a tuple of all its fields, in half the time of the normal constructor.
-_new_command = cast("Callable[[tuple[Any, ...]], Command]", partial(tuple.__new__, Command))
-
-
-class Write(NamedTuple):
+class WritePlan(NamedTuple):
     """A change to propose."""
 
     command: Command
@@ -63,10 +59,11 @@ class Write(NamedTuple):
     is_raw: bool = False
 
 
-_new_write = cast("Callable[[tuple[Any, ...]], Write]", partial(tuple.__new__, Write))
+# Builds a plan from a tuple of all its fields, in half the time of the normal constructor.
+_new_write = cast("Callable[[tuple[Any, ...]], WritePlan]", partial(tuple.__new__, WritePlan))
 
 
-class Read(NamedTuple):
+class ReadPlan(NamedTuple):
     """A read of the local tree. A quorum read first waits for `linearized`.
 
     With `after`, it then waits for a change after that index. 0 means that it does not, or no more.
@@ -80,10 +77,10 @@ class Read(NamedTuple):
     is_raw: bool = False
 
 
-_new_read = cast("Callable[[tuple[Any, ...]], Read]", partial(tuple.__new__, Read))
+_new_read = cast("Callable[[tuple[Any, ...]], ReadPlan]", partial(tuple.__new__, ReadPlan))
 
 
-class Watch(NamedTuple):
+class WatchPlan(NamedTuple):
     """A watch that starts at index `since`, or at the next event if that is 0."""
 
     path: bytes
@@ -93,12 +90,12 @@ class Watch(NamedTuple):
     heartbeat_s: int = 0  # 0 means no heartbeats
 
     @property
-    def is_plain(self) -> bool:
+    def may_skip_events(self) -> bool:
         """Whether a client that repeats this request would silently skip the changes in between."""
         return not (self.since or self.is_stream)
 
 
-Plan = Write | Read | Watch
+Plan = WritePlan | ReadPlan | WatchPlan
 
 
 def parse(request: Request, now_ns: int) -> Plan:
@@ -111,16 +108,16 @@ def parse(request: Request, now_ns: int) -> Plan:
     method = request.method
     path = KEYS_ROOT + request.path[_PREFIX_SIZE:].rstrip(b"/")
     if parsed.after is not None:
-        return Read(path, parsed.is_recursive, parsed.is_sorted, True, parsed.after)
+        return ReadPlan(path, parsed.is_recursive, parsed.is_sorted, True, parsed.after)
     if method == "GET":
         if parsed.is_wait and not parsed.is_quorum:
-            return Watch(
+            return WatchPlan(
                 path, parsed.is_recursive, parsed.is_stream, parsed.wait_index, parsed.heartbeat_s
             )
         is_quorum = parsed.is_quorum
         return _new_read((path, parsed.is_recursive, parsed.is_sorted, is_quorum, None, False))
     if method == "HEAD":
-        return Read(path, parsed.is_recursive, parsed.is_sorted)
+        return ReadPlan(path, parsed.is_recursive, parsed.is_sorted)
     command = command_of(method, path, parsed, now_ns)
     return _new_write((command, parsed.is_value_hidden, parsed.is_recursive, False))
 
@@ -140,21 +137,17 @@ def command_of(method: str, path: bytes, parsed: Params, now_ns: int) -> Command
         kind, is_dir = _UPDATE, False
     else:
         kind = _SET
-    return _new_command(
-        (
-            kind,
-            now_ns,
-            path,
-            parsed.value,
-            is_dir,
-            False,
-            is_unique,
-            is_refresh,
-            expiration_ns,
-            prev_value,
-            prev_index,
-            0,
-        )
+    return Command(
+        kind,
+        now_ns,
+        path,
+        parsed.value,
+        is_dir=is_dir,
+        is_unique=is_unique,
+        is_refresh=is_refresh,
+        expiration_ns=expiration_ns,
+        prev_value=prev_value,
+        prev_index=prev_index,
     )
 
 
@@ -214,10 +207,10 @@ class KeysRenderer:
         self._raft: RaftStatus | None = None
         self._date = b""
 
-    def encode_plain(
+    def encode_default_framing(
         self, status: int, index: int, raft: RaftStatus, body: bytes, *, date: bytes, cors: bytes
     ) -> bytes:
-        """Encode a success response with plain framing, as a faster `wire.encode`.
+        """Encode a success response with the default framing, as a faster `wire.encode`.
 
         `date` is a Date header line. This is five times as fast as the general path
         (tests/http/measure.py).

@@ -75,7 +75,7 @@ class Quota:
         self.rejected = LimitCounts()
         self.is_disk_full = False  # set by the member
 
-    def admit(self, command: Command) -> None:
+    def check_room(self, command: Command) -> None:
         """Raise EtcdError QUOTA_EXCEEDED if over quota and the command may add client data."""
         if not (self.exceeded or self.is_disk_full or self._is_reached()):
             return

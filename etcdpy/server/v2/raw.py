@@ -19,7 +19,7 @@ from etcdpy.base.errors import EtcdError
 from etcdpy.http.messages import form
 from etcdpy.http.messages.wire import NOSNIFF, TEXT_TYPE, Request, Response
 from etcdpy.server.v2 import params, plans
-from etcdpy.server.v2.plans import RAW_PREFIX, Plan, Read, Write
+from etcdpy.server.v2.plans import RAW_PREFIX, Plan, ReadPlan, WritePlan
 from etcdpy.tree.event import NodeView
 from etcdpy.tree.frozen_listing import Row
 from etcdpy.tree.paths import KEYS_ROOT
@@ -68,7 +68,7 @@ def parse(request: Request, headers: Mapping[str, str], now_ns: int) -> Plan:
     if method in ("GET", "HEAD"):
         parsed = params.convert(method, values)
         is_quorum = parsed.is_quorum or parsed.after is not None
-        return Read(path, is_directory, is_directory, is_quorum, parsed.after, is_raw=True)
+        return ReadPlan(path, is_directory, is_directory, is_quorum, parsed.after, is_raw=True)
     if "If-Match" in headers or "If-None-Match" in headers:
         raise EtcdError(INVALID_FIELD, _NO_ETAGS)
     if method == "DELETE":
@@ -87,7 +87,9 @@ def parse(request: Request, headers: Mapping[str, str], now_ns: int) -> Plan:
     # A failed pipe sends no body, and neither does a client that has followed a 301.
     if method != "DELETE" and not (request.body or request.content_type or parsed.is_refresh):
         raise EtcdError(INVALID_FORM, _NO_BODY)
-    return Write(plans.command_of(method, path, parsed, now_ns), False, parsed.is_recursive, True)
+    return WritePlan(
+        plans.command_of(method, path, parsed, now_ns), False, parsed.is_recursive, True
+    )
 
 
 def _read_query(request: Request) -> dict[bytes, bytes]:
@@ -105,7 +107,7 @@ def _read_query(request: Request) -> dict[bytes, bytes]:
     return values
 
 
-def check_kind(plan: Read, node: NodeView, index: int) -> None:
+def check_kind(plan: ReadPlan, node: NodeView, index: int) -> None:
     """Raise EtcdError unless the node is a directory exactly if its path ended in a slash."""
     if node.is_dir and not plan.is_recursive:
         raise EtcdError(NOT_A_FILE, node.key + b": add a final slash to list it", index)
@@ -113,7 +115,7 @@ def check_kind(plan: Read, node: NodeView, index: int) -> None:
         raise EtcdError(NOT_A_DIRECTORY, node.key + b": remove the final slash to read it", index)
 
 
-def with_remedy(plan: Write, method: str, error: EtcdError) -> EtcdError:
+def with_remedy(plan: WritePlan, method: str, error: EtcdError) -> EtcdError:
     """Return a write's error, with the next step in its cause if the key is a directory."""
     if error.code not in (NOT_A_FILE, DIRECTORY_NOT_EMPTY):
         return error

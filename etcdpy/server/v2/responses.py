@@ -8,13 +8,13 @@ from typing import TYPE_CHECKING
 
 from etcdpy.base.errors import EtcdError
 from etcdpy.http.exchange import Exchange
-from etcdpy.http.messages.wire import PLAIN, Response
+from etcdpy.http.messages.wire import DEFAULT_FRAMING, Response
 from etcdpy.http.sockets.write_batch import BUFFERED_BYTES_MAX
 from etcdpy.server.v2 import plans, raw
 from etcdpy.server.v2.backend import Backend
 from etcdpy.server.v2.metering import Metering
-from etcdpy.server.v2.plans import KeysRenderer, Write
-from etcdpy.server.v2.watch import turn_away
+from etcdpy.server.v2.plans import KeysRenderer, WritePlan
+from etcdpy.server.v2.watch import reject_watch
 from etcdpy.tree.event import Event, NodeView
 
 if TYPE_CHECKING:
@@ -64,10 +64,12 @@ class KeysResponses:
             self._metering.count(exchange, len(body), took_ns)
         renderer, raft = self._renderer, self._backend.raft_status()
         is_short = len(body) <= BUFFERED_BYTES_MAX
-        if is_short and exchange.framing is PLAIN and exchange.body is None:
+        if is_short and exchange.framing is DEFAULT_FRAMING and exchange.body is None:
             connection = exchange.connection
             date = connection.server.date()
-            data = renderer.encode_plain(status, index, raft, body, date=date, cors=exchange.cors)
+            data = renderer.encode_default_framing(
+                status, index, raft, body, date=date, cors=exchange.cors
+            )
             connection.respond_soon(exchange, data)
         else:
             exchange.respond(Response(status, renderer.head_lines(index, raft), body))
@@ -80,7 +82,7 @@ class KeysResponses:
         self._traffic.failed[response.status, method] += 1
         self._record_error(error, response, exchange)
         if is_left_behind:
-            turn_away(exchange, response)
+            reject_watch(exchange, response)
         else:
             exchange.respond(response)
 
@@ -102,7 +104,7 @@ class PendingWrite:
 
     __slots__ = ("_exchange", "_plan", "_responses")
 
-    def __init__(self, responses: KeysResponses, plan: Write, exchange: Exchange) -> None:
+    def __init__(self, responses: KeysResponses, plan: WritePlan, exchange: Exchange) -> None:
         self._responses = responses
         self._plan = plan
         self._exchange = exchange

@@ -10,7 +10,7 @@ from typing import Final
 
 from etcdpy.http.exchange import Exchange
 from etcdpy.http.usage.usage import WatchUsage
-from etcdpy.server.v2.plans import Read
+from etcdpy.server.v2.plans import ReadPlan
 from etcdpy.tree.watch import Watcher
 
 log = logging.getLogger("etcdpy.etcdserver.api.v2http")
@@ -27,11 +27,11 @@ class ChangeWait:
 
     def __init__(
         self,
-        plan: Read,
+        plan: ReadPlan,
         watcher: Watcher,
         exchange: Exchange,
         *,
-        resume: Callable[[Read, Exchange], None],
+        resume: Callable[[ReadPlan, Exchange], None],
         unwatch: Callable[[Watcher], None],
         usage: WatchUsage | None,
     ) -> None:
@@ -66,7 +66,7 @@ class ChangeWait:
         """Respond with a quorum read, because a change may have been missed."""
         self._end(is_quorum=True)
 
-    def send_away(self) -> None:
+    def abort_if_resumable(self) -> None:
         """Respond with a quorum read, which fails unless this member catches up in time."""
         self._end(is_quorum=True)
 

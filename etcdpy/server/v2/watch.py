@@ -26,7 +26,7 @@ RENDERED_BYTES_MAX: Final = 1024 * 1024
 #: The total size of the values that a listener's slow streams keep in memory. It is twice what the
 #: history keeps of large values.
 BACKLOG_BYTES_MAX: Final = 64 * 1024 * 1024
-#: How long `turn_away` holds a client, because python-etcd's lock retries without a pause.
+#: How long `reject_watch` holds a client, because python-etcd's lock retries without a pause.
 TURN_AWAY_S: Final = 0.5
 
 
@@ -149,7 +149,7 @@ class WatchFeed:
         "_has_backlog",
         "_heartbeat",
         "_is_paused",
-        "_is_plain",
+        "_may_skip_events",
         "_render",
         "_replays",
         "_unwatch",
@@ -175,15 +175,15 @@ class WatchFeed:
         self._replays = replays
         self._usage = usage
         self._is_paused = exchange.connection.is_writing_paused
-        self._is_plain = self._has_backlog = False
+        self._may_skip_events = self._has_backlog = False
         self._heartbeat: Heartbeat | None = None
 
-    def start(self, headers: bytes, *, is_plain: bool = False, heartbeat_s: int = 0) -> None:
+    def start(self, headers: bytes, *, may_skip_events: bool = False, heartbeat_s: int = 0) -> None:
         """Send the response head, and any pending events if the client is reading.
 
-        `is_plain` and `heartbeat_s` are those of the request's `keys.Watch`.
+        `may_skip_events` and `heartbeat_s` are those of the request's `plans.WatchPlan`.
         """
-        self._is_plain = is_plain
+        self._may_skip_events = may_skip_events
         self.watcher.owner = self
         self._exchange.responder = self
         self._exchange.begin(headers)
@@ -241,9 +241,9 @@ class WatchFeed:
         """Abort the response because events may have been missed."""
         self._exchange.abort()
 
-    def send_away(self) -> None:
+    def abort_if_resumable(self) -> None:
         """Abort the response if the client can resume on another member without missing events."""
-        if not self._is_plain:
+        if not self._may_skip_events:
             self.abort()
 
     # Called by the client's connection
@@ -282,7 +282,7 @@ class WatchFeed:
                 self._usage.close()
 
 
-def turn_away(exchange: Exchange, response: wire.Response) -> None:
+def reject_watch(exchange: Exchange, response: wire.Response) -> None:
     """Reject a new watch so that the client tries another member, but not at once.
 
     Go's client moves on after status 500, but python-etcd only after a broken response. So the

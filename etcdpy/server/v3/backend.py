@@ -4,7 +4,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import NamedTuple, Protocol
 
 from etcdpy.base.reported_version import ReportedVersion
-from etcdpy.cluster.apply.applier import Outcome
+from etcdpy.cluster.apply.applier import ResultReceiver
 from etcdpy.cluster.apply.write_queue import WriteQueue
 from etcdpy.cluster.membership.reconfiguration import Reconfiguration
 from etcdpy.consensus.interfaces import RaftStatus
@@ -133,7 +133,7 @@ class Backend(Protocol):
     def writes(self) -> WriteQueue:
         """Decides when a client's write may be passed to `propose`."""
 
-    def propose(self, command: Command, waiter: Outcome) -> None:
+    def propose(self, command: Command, waiter: ResultReceiver) -> None:
         """Replicate and apply a command, and pass the outcome to `waiter`.
 
         Raises: EtcdError if too many proposals are pending or the member has stopped.
@@ -145,13 +145,13 @@ class Backend(Protocol):
         Raises: EtcdError, like `propose`.
         """
 
-    def linearize(self, waiter: Outcome) -> None:
+    def linearize(self, waiter: ResultReceiver) -> None:
         """Notify `waiter` once the store includes every write that any member has acknowledged.
 
         Raises: EtcdError, like `propose`.
         """
 
-    def confirm_leader(self, waiter: Outcome) -> None:
+    def confirm_leader(self, waiter: ResultReceiver) -> None:
         """Notify `waiter` once a quorum has confirmed that this member leads. It needs no disk.
 
         Raises: EtcdError if this member is not the leader, or too many confirmations are pending.

@@ -72,7 +72,7 @@ class MemberList(Unary):
     def handle_request(self, call: Call, message: bytes) -> None:
         """Handle a MemberListRequest."""
         request = parse(rpc_pb2.MemberListRequest, message)
-        self._context.admit(call)
+        self._context.check_available(call)
         if request.linearizable:
             self._context.after_read_index(call, partial(self._respond, call))
         else:
@@ -92,7 +92,7 @@ class _Change(AsyncMethod):
 
     async def run(self, call: Call, message: bytes) -> None:
         """Make the change, and respond with the resulting member list."""
-        self._context.admit(call)
+        self._context.check_available(call)
         try:
             response = await self.change(call, message)
         except EtcdError as error:
@@ -183,7 +183,7 @@ class MoveLeader(AsyncMethod):
     async def run(self, call: Call, message: bytes) -> None:
         """Respond once the target member is the leader."""
         request = parse(rpc_pb2.MoveLeaderRequest, message)
-        self._context.admit(call)
+        self._context.check_available(call)
         try:
             await _check_root(self._context, call)
             await self._context.backend.move_leader(request.targetID)

@@ -22,7 +22,7 @@ from etcdpy.mvcc.auth.users import Users
 from etcdpy.mvcc.command import Command
 from etcdpy.mvcc.results import DeferredResult, Result
 from etcdpy.mvcc.work_budget import Work
-from etcdpy.pb.base import Request
+from etcdpy.pb.base import V3Request
 from etcdpy.pb.errors import (
     INVALID_TOKEN,
     NO_SPACE,
@@ -31,7 +31,7 @@ from etcdpy.pb.errors import (
     USER_EMPTY,
     V3Error,
 )
-from etcdpy.pb.single_key import KeyWrite
+from etcdpy.pb.single_key import SingleKeyTxn
 from etcdpy.pb.wire import MalformedError
 from etcdpy.server.credentials.simple_tokens import ANONYMOUS, TokenIdentity, index_of
 from etcdpy.server.v3.auth.token_log import TokenLog
@@ -77,7 +77,7 @@ class ServiceContext:
         self.send_deferred: Callable[[ServiceContext, Call, DeferredResult], None] | None = None
         self._token_log = TokenLog()
 
-    def admit(self, call: Call, *, is_for_learners: bool = False) -> None:
+    def check_available(self, call: Call, *, is_for_learners: bool = False) -> None:
         """Raise RpcError if the member cannot serve the call in its current state."""
         backend = self.backend
         if not backend.supports_v3:
@@ -138,7 +138,7 @@ class ServiceContext:
         """Return whether the call's token refers to a log entry that is not yet applied here."""
         return index_of(call.head.token or b"") > self.backend.raft.applied
 
-    def authorize(self, call: Call, request: Request) -> None:
+    def authorize(self, call: Call, request: V3Request) -> None:
         """Raise V3Error if authentication is enabled and the caller lacks a permission."""
         store = self.kv_machine.store
         if store.users.is_enabled:
@@ -186,7 +186,7 @@ class ServiceContext:
         self.check_root(call)
         callback()
 
-    def check_quota(self, call: Call, request: Request) -> bool:
+    def check_quota(self, call: Call, request: V3Request) -> bool:
         """Return whether a write fits into the space quota.
 
         If it does not, propose the NOSPACE alarm and fail the call once the alarm is applied.
@@ -207,7 +207,7 @@ class ServiceContext:
         if (NOSPACE, backend.member_id) in self.kv_machine.store.alarms.active:
             raise V3Error(NO_SPACE)
         # The alarm stops all writes, so only an authorized write may raise it.
-        self.authorize(call, request.expand() if isinstance(request, KeyWrite) else request)
+        self.authorize(call, request.expand() if isinstance(request, SingleKeyTxn) else request)
         backend.propose(quota_alarm_command(backend, is_on=True), _QuotaExceeded(self, call))
         return False
 
@@ -230,7 +230,7 @@ class ServiceContext:
         if self.kv_machine.store.users.is_enabled:
             command.user, command.auth_revision = self.identify(proposal.call)
         backend = self.backend
-        if backend.writes.is_open(command):
+        if backend.writes.has_room_for(command):
             backend.propose(command, proposal)
             return
         call = proposal.call

@@ -17,7 +17,7 @@ from etcdpy.http.usage.prefixes import V3
 from etcdpy.mvcc.command import Command
 from etcdpy.mvcc.lease.requests import LeaseRevoke
 from etcdpy.mvcc.results import DeleteResult, Result, RevokeResult, TxnResult, outcome_of
-from etcdpy.pb.base import Request
+from etcdpy.pb.base import V3Request
 from etcdpy.pb.errors import V3Error
 from etcdpy.pb.requests import DeleteRangeRequest
 from etcdpy.pb.txn import TxnRequest
@@ -76,7 +76,7 @@ class DeletingProposal(Proposal):
         if not self.call.is_over:
             super().set_exception(error)
 
-    def _record_ranges(self, request: Request | None, result: Result, keys: list[bytes]) -> None:
+    def _record_ranges(self, request: V3Request | None, result: Result, keys: list[bytes]) -> None:
         """Record the large ranges of the branches that ran, and add single keys to `keys`."""
         if isinstance(request, TxnRequest) and isinstance(result, TxnResult):
             branch = request.success if result.succeeded else request.failure
@@ -88,7 +88,7 @@ class DeletingProposal(Proposal):
             elif result.deleted and not request.range_end:
                 keys.append(request.key)
 
-    def _record_unknown(self, request: Request | None) -> None:
+    def _record_unknown(self, request: V3Request | None) -> None:
         if isinstance(request, TxnRequest):
             for operation in request.success + request.failure:
                 self._record_unknown(operation)

@@ -20,7 +20,7 @@ from etcdpy.pb.requests import (
     read_put,
     read_range,
 )
-from etcdpy.pb.single_key import KeyWrite, find_lookup, maybe_read_put, maybe_read_txn
+from etcdpy.pb.single_key import SingleKeyTxn, find_lookup, maybe_read_put, maybe_read_txn
 from etcdpy.pb.txn import TxnRequest, read_txn
 from etcdpy.server.v3.context import Proposal, ServiceContext, Unary
 from etcdpy.server.v3.deletions import DeletingProposal
@@ -57,14 +57,14 @@ class Range(Unary):
         context = self._context
         key, is_serializable = find_lookup(message)
         if key:
-            context.admit(call, is_for_learners=is_serializable)
+            context.check_available(call, is_for_learners=is_serializable)
             if is_serializable:
                 look_up(context, call, key)
             else:
                 context.backend.linearize(LinearizableLookup(context, call, key))
             return
         request = read_range(message)
-        context.admit(call, is_for_learners=request.serializable)
+        context.check_available(call, is_for_learners=request.serializable)
         check_request(request, 0)
         if (request.sort_order or request.sort_target) and context.backend.reported.has_3_6:
             check_sorting(request)
@@ -81,7 +81,7 @@ class Put(Unary):
         """Handle a PutRequest."""
         context = self._context
         request = maybe_read_put(message, 0, len(message)) or read_put(message)
-        context.admit(call)
+        context.check_available(call)
         if not context.check_quota(call, request):
             return
         check_request(request, 0)
@@ -97,7 +97,7 @@ class DeleteRange(Unary):
     def handle_request(self, call: Call, message: bytes) -> None:
         """Handle a DeleteRangeRequest."""
         request, context = read_delete_range(message), self._context
-        context.admit(call)
+        context.check_available(call)
         check_request(request, 0)
         command = Command(DELETE_RANGE, request, message)
         context.propose_for(DeletingProposal(context, call, command), command)
@@ -114,11 +114,11 @@ class Txn(Unary):
         """
         context = self._context
         request = maybe_read_txn(message) or read_txn(message)
-        context.admit(call)
+        context.check_available(call)
         if not context.check_quota(call, request):
             return
         check_request(request, context.backend.limits.operations)
-        if isinstance(request, KeyWrite):
+        if isinstance(request, SingleKeyTxn):
             command = Command(TXN, request, message)
             if isinstance(request.operation, DeleteRangeRequest):
                 context.propose_for(DeletingProposal(context, call, command), command)
@@ -153,7 +153,7 @@ class Compact(Unary):
     def handle_request(self, call: Call, message: bytes) -> None:
         """Handle a CompactionRequest."""
         request, context = read_compaction(message), self._context
-        context.admit(call)
+        context.check_available(call)
         kind = PhysicalCompaction if request.physical else Proposal
         command = Command(COMPACT, request, message)
         context.as_root(call, partial(self._propose, kind, call, command))

@@ -9,11 +9,11 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from etcdpy.base.errors import EtcdError
-from etcdpy.base.levels import V3, V3_ALARMS, V3_ENGINE, V3_USERS
+from etcdpy.base.levels import LEVEL_V3, V3_ALARMS, V3_ENGINE, V3_USERS
 from etcdpy.base.loops import running_loop
 from etcdpy.base.reported_version import ReportedVersion
 from etcdpy.base.timers import Timers
-from etcdpy.cluster.apply.applier import Outcome
+from etcdpy.cluster.apply.applier import ResultReceiver
 from etcdpy.cluster.membership.handover import move_leader
 from etcdpy.cluster.membership.members import Cluster
 from etcdpy.cluster.membership.reconfiguration import Reconfiguration
@@ -97,7 +97,7 @@ class V3Backend:
 
     @property
     def supports_v3(self) -> bool:
-        return self._level.has(V3)
+        return self._level.has(LEVEL_V3)
 
     @property
     def supports_v3_users(self) -> bool:
@@ -119,7 +119,7 @@ class V3Backend:
     def is_serving(self) -> bool:
         return self._condition.accepts_clients
 
-    def propose(self, command: Command, waiter: Outcome) -> None:
+    def propose(self, command: Command, waiter: ResultReceiver) -> None:
         """Replicate and apply a command. Raises: EtcdError."""
         audited = None if self.audit is None else self.audit.wrap(command, waiter)
         if audited is None:

@@ -12,7 +12,7 @@ from etcdpy.mvcc.engine.stubs import is_loaded
 from etcdpy.mvcc.fetching import load_live_values
 from etcdpy.mvcc.store import Store
 from etcdpy.mvcc.work_budget import WorkBudget
-from etcdpy.pb.base import Request
+from etcdpy.pb.base import V3Request
 from etcdpy.pb.errors import V3Error
 from etcdpy.pb.interval import KeyInterval
 from etcdpy.pb.requests import TARGET_VALUE, DeleteRangeRequest, PutRequest, RangeRequest
@@ -60,7 +60,7 @@ def _may_need_disk(store: Store, intervals: list[KeyInterval]) -> bool:
     return False
 
 
-def _is_authorized(context: ServiceContext, call: Call, request: Request) -> bool:
+def _is_authorized(context: ServiceContext, call: Call, request: V3Request) -> bool:
     """Only applying the request may reject it, because this member's permissions can be stale."""
     try:
         context.authorize(call, request)
@@ -70,7 +70,7 @@ def _is_authorized(context: ServiceContext, call: Call, request: Request) -> boo
 
 
 def _collect(
-    request: Request | None, intervals: list[KeyInterval], deletions: list[DeleteRangeRequest]
+    request: V3Request | None, intervals: list[KeyInterval], deletions: list[DeleteRangeRequest]
 ) -> None:
     """Add the keys whose values a request compares or keeps, and its deletions, in any branch."""
     if isinstance(request, PutRequest):

@@ -8,9 +8,9 @@ Source: spec/v3/cluster-maintenance.md section 2, "Quota".
 from typing import Final
 
 from etcdpy.mvcc.lease.requests import LeaseGrant
-from etcdpy.pb.base import Request
+from etcdpy.pb.base import V3Request
 from etcdpy.pb.requests import PutRequest
-from etcdpy.pb.single_key import KeyWrite
+from etcdpy.pb.single_key import SingleKeyTxn
 from etcdpy.pb.txn import TxnRequest
 
 #: The cost of a put in addition to its key and value, and the cost of a lease.
@@ -18,9 +18,9 @@ PUT_BYTES: Final = 256
 LEASE_BYTES: Final = 64
 
 
-def cost_of(request: Request | None) -> int:
+def cost_of(request: V3Request | None) -> int:
     """Return the most bytes that a request can add, over all branches of its transactions."""
-    if isinstance(request, KeyWrite):
+    if isinstance(request, SingleKeyTxn):
         request = request.operation
     if isinstance(request, PutRequest):
         return PUT_BYTES + len(request.key) + len(request.value)

@@ -35,7 +35,7 @@ class RangeStream(Unary):
     def handle_request(self, call: Call, message: bytes) -> None:
         """Handle a RangeRequest."""
         request, context = read_range(message), self._context
-        context.admit(call)
+        context.check_available(call)
         check_request(request, 0)
         check_sorting(request)
         _check_supported(request)

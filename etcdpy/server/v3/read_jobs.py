@@ -20,7 +20,7 @@ from etcdpy.mvcc.fetching import load_values, may_evict_for
 from etcdpy.mvcc.reading import ReadOperation, estimate_cost, sorts_by_value
 from etcdpy.mvcc.results import Result
 from etcdpy.mvcc.work_budget import Work, WorkBudget
-from etcdpy.pb.base import Request
+from etcdpy.pb.base import V3Request
 from etcdpy.pb.requests import RangeRequest
 from etcdpy.server.v3.context import ServiceContext
 from etcdpy.server.v3.errors import fail_call
@@ -154,7 +154,7 @@ class ReadJob:
         self.reset()
 
 
-def start_read(context: ServiceContext, call: Call, request: Request) -> None:
+def start_read(context: ServiceContext, call: Call, request: V3Request) -> None:
     """Serve a Range or a read-only Txn. Most end in their first step, and need no job."""
     scheduler, kv_machine = context.scheduler, context.kv_machine
     began_s = None if call.is_over or sorts_by_value(request) else scheduler.try_begin_step()
@@ -177,7 +177,7 @@ def start_read(context: ServiceContext, call: Call, request: Request) -> None:
 
 
 def _try_reply_short(
-    context: ServiceContext, call: Call, request: Request, result: Result, began_ns: int
+    context: ServiceContext, call: Call, request: V3Request, result: Result, began_ns: int
 ) -> bool:
     """Send a short response that needs neither a claim nor the disk, as most do."""
     fields = maybe_encode_short(result)
@@ -188,7 +188,7 @@ def _try_reply_short(
     return True
 
 
-def _observe(durations: Histogram, call: Call, request: Request, began_ns: int) -> None:
+def _observe(durations: Histogram, call: Call, request: V3Request, began_ns: int) -> None:
     if isinstance(request, RangeRequest) and not call.is_begun:
         durations.observe(perf_counter_ns() - began_ns)
 
@@ -198,7 +198,7 @@ class SlicedRead(ReadJob):
 
     __slots__ = ("_began_ns", "_is_selected", "_reading", "_request")
 
-    def __init__(self, context: ServiceContext, call: Call, request: Request) -> None:
+    def __init__(self, context: ServiceContext, call: Call, request: V3Request) -> None:
         super().__init__(context, call)
         self._request = request
         self._reading: ReadOperation | None = None

@@ -12,7 +12,7 @@ from etcdpy.http.grpc.calls import Call
 from etcdpy.mvcc.engine.reader import CacheMissError
 from etcdpy.mvcc.results import RangeResult
 from etcdpy.pb import tags
-from etcdpy.pb.base import Request
+from etcdpy.pb.base import V3Request
 from etcdpy.pb.errors import INVALID_SORT, V3Error
 from etcdpy.pb.requests import BY_KEY, BY_VALUE, SORT_DESCEND, SORT_NONE, PutRequest, RangeRequest
 from etcdpy.pb.txn import TxnRequest
@@ -27,7 +27,7 @@ _COUNT_ONE: Final = number_field(tags.RANGE_RESPONSE_COUNT, 1)
 _COUNTED_KEYS_MAX: Final = 100_000
 
 
-def check_sorting(request: Request | None) -> None:
+def check_sorting(request: V3Request | None) -> None:
     """Reject an unknown sort order or target, also inside a transaction. Raises: V3Error.
 
     This is not in `check_request`, which also validates log entries: older members propose
@@ -43,7 +43,7 @@ def check_sorting(request: Request | None) -> None:
                 check_sorting(operation)
 
 
-def read(context: ServiceContext, call: Call, request: Request) -> None:
+def read(context: ServiceContext, call: Call, request: V3Request) -> None:
     """Serve a validated read, immediately or as a scheduler job. Raises: V3Error."""
     kv_machine = context.kv_machine
     if isinstance(request, RangeRequest) and _is_lookup(request):
@@ -103,7 +103,7 @@ class LinearizableRead(CallWaiter):
 
     __slots__ = ("_context", "_request")
 
-    def __init__(self, context: ServiceContext, call: Call, request: Request) -> None:
+    def __init__(self, context: ServiceContext, call: Call, request: V3Request) -> None:
         super().__init__(call)
         self._context = context
         self._request = request

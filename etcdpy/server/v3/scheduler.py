@@ -8,7 +8,7 @@ from collections.abc import Callable, Hashable
 from time import perf_counter
 from typing import Final, Protocol
 
-from etcdpy.base.fair_queue import Turns
+from etcdpy.base.fair_queue import FairQueue
 
 #: The time budget per event loop iteration. A single step of a job can exceed it.
 ITERATION_BUDGET_S: Final = 0.001
@@ -34,7 +34,7 @@ class Scheduler:
         """`soon` is the event loop's `call_soon`."""
         self._soon = soon
         self._clock = clock
-        self.turns: Turns[tuple[Job, Hashable, Hashable]] = Turns()
+        self.turns: FairQueue[tuple[Job, Hashable, Hashable]] = FairQueue()
         self._left_s = ITERATION_BUDGET_S
         self._is_due = False
 

@@ -26,7 +26,7 @@ from etcdpy.server.v3.require_leader import LeaderMonitor
 from etcdpy.server.v3.scheduler import Scheduler
 from etcdpy.server.v3.watch.dispatcher import Dispatcher, Schedulers
 from etcdpy.server.v3.watch.memory import WatchMemory
-from etcdpy.server.v3.watch.service import Watch
+from etcdpy.server.v3.watch.service import WatchMethod
 
 
 class Queues(NamedTuple):
@@ -59,7 +59,7 @@ def methods_of(
     leader_monitor = leader_monitor or LeaderMonitor(backend, loop)
     lessor = lessor or Lessor(backend, loop)
     times = LeaderQueries(backend, lessor, loop, boot=secrets.randbits(63))
-    watch = Watch(context, dispatcher, leader_monitor, loop)
+    watch = WatchMethod(context, dispatcher, leader_monitor, loop)
     if on_queues is not None:
         on_queues(Queues(context, dispatcher, watch.memory))
     start_compactor(backend, loop)

@@ -30,7 +30,7 @@ from os.path import basename, join, normpath
 
 from etcdpy.base.errors import ConfigError, FatalError
 from etcdpy.base.go.os_errors import reason_of
-from etcdpy.base.levels import LATEST, V2, V3_ENGINE
+from etcdpy.base.levels import LATEST, LEVEL_V2, V3_ENGINE
 from etcdpy.store.damage import RepairKind, adding_remedy
 from etcdpy.store.directory import names as own
 from etcdpy.store.directory.checks import check_fresh, check_log, reject_etcd, reject_other_layout
@@ -101,7 +101,7 @@ class DataDir:
         self.layout = layout
         self._moving_files = MovingFiles(files, layout.legacy_directories)
         self._found: Format | None = None  # the format file, as the directory was opened
-        self._store = Format(CREATING, b"", V2)
+        self._store = Format(CREATING, b"", LEVEL_V2)
         self._version_max: int = LATEST
         self._upgrade_lock = threading.Lock()  # the log and a received snapshot can both upgrade
         self.files: Files = self._moving_files
@@ -235,7 +235,7 @@ class DataDir:
         store_id = self.store_id if self._found is None else self._found.store_id
         with fatal_on_os_error("create a store in", self.path):
             mark_incomplete(self._files, self.path, store_id)
-            self._found = Format(INCOMPLETE, store_id, V2)
+            self._found = Format(INCOMPLETE, store_id, LEVEL_V2)
             self._plan_format(version)
             download = own.exactly(own.CHECKPOINT_NAME)
             remove_files(self._files, self.versions.path, own.VERSION_FILE, download)
@@ -367,7 +367,7 @@ class DataDir:
             reject_unmounted(self._files, self.path, names)
             self.was_reset = True
         check_fresh(self._files, self.layout, found)
-        self._store = Format(CREATING, self._files.random_bytes(_ID_BYTES), V2)
+        self._store = Format(CREATING, self._files.random_bytes(_ID_BYTES), LEVEL_V2)
 
     def _plan_format(self, version: int) -> None:
         """Choose the format in which a fresh directory is created. Raises: OSError."""

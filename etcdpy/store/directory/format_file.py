@@ -11,7 +11,7 @@ from zlib import crc32
 
 from etcdpy.base.errors import FatalError
 from etcdpy.base.go.gotext import go_value
-from etcdpy.base.levels import LATEST, LEVELS, V2, V3_ENGINE
+from etcdpy.base.levels import LATEST, LEVEL_V2, LEVELS, V3_ENGINE
 from etcdpy.store.damage import DamagedStoreError
 from etcdpy.store.disk.files import Files, fatal_on_os_error, parent, read_whole, write_whole
 
@@ -37,7 +37,7 @@ class Format(NamedTuple):
     # From format 5 on: the directories of earlier formats that are used in place.
     outside: tuple[str, ...] = ()
     # From format 5 on: the version from which the store was moved into `member/`, or else 1.
-    moved_from: int = V2
+    moved_from: int = LEVEL_V2
 
     @property
     def legacy_version(self) -> int:
@@ -79,7 +79,7 @@ def read_format(files: Files, path: str) -> Format:
         if version not in LEVELS:
             raise FatalError(
                 f"{path}: unknown format version {go_value(version)}: "
-                f"this program reads versions {V2} to {LATEST}"
+                f"this program reads versions {LEVEL_V2} to {LATEST}"
             )
         if not has_crc and content.keys() - _KEYS:  # the name of the checksum is damaged
             raise damage

@@ -2,7 +2,7 @@
 
 from os.path import join
 
-from etcdpy.base.levels import V2, V3_ENGINE
+from etcdpy.base.levels import LEVEL_V2, V3_ENGINE
 from etcdpy.store.directory.format_file import INCOMPLETE, Format, write_format
 from etcdpy.store.directory.layout import FORMAT_NAME, INCOMPLETE_NAME, STORE_NAME
 from etcdpy.store.disk.files import Files
@@ -21,7 +21,7 @@ def mark_incomplete(files: Files, path: str, store_id: bytes) -> None:
     try:
         files.fsync_dir(path)
         files.truncate(handle, 0)
-        files.write(handle, 0, Format(INCOMPLETE, store_id, V2).encode())
+        files.write(handle, 0, Format(INCOMPLETE, store_id, LEVEL_V2).encode())
         files.fdatasync(handle)
     finally:
         files.close(handle)

@@ -32,7 +32,7 @@ class Step(StrEnum):
     CONFIRM = "confirm"
 
 
-class Request(NamedTuple):
+class RecoverRequest(NamedTuple):
     """A request in the data directory at `path`. `token` is 16 random hex digits per command."""
 
     path: str
@@ -56,12 +56,12 @@ class Reply(NamedTuple):
 # The command's side
 
 
-def send(files: Files, request: Request) -> None:
+def send(files: Files, request: RecoverRequest) -> None:
     """Create a request."""
     files.close(files.create(request.path_of(request.step)))
 
 
-def take_reply(files: Files, request: Request) -> Reply | None:
+def take_reply(files: Files, request: RecoverRequest) -> Reply | None:
     """Return and remove the reply, or return None while the member still has the request.
 
     Raises: FileNotFoundError if the member has dropped the request without a reply.
@@ -77,7 +77,7 @@ def take_reply(files: Files, request: Request) -> Reply | None:
     return Reply(tuple(lines), problem, tuple(lost), may_lose)
 
 
-def withdraw(files: Files, request: Request) -> None:
+def withdraw(files: Files, request: RecoverRequest) -> None:
     """Remove a request, if it is still there."""
     _remove(files, request.path_of(request.step))
 
@@ -85,13 +85,13 @@ def withdraw(files: Files, request: Request) -> None:
 # The member's side
 
 
-def find_requests(files: Files, path: str) -> list[Request]:
+def find_requests(files: Files, path: str) -> list[RecoverRequest]:
     """Return the requests in a data directory."""
     found = filter(None, map(RECOVER_FILE.fullmatch, files.list_names(path)))
-    return [Request(path, one[1], Step(one[2])) for one in found if one[2] in tuple(Step)]
+    return [RecoverRequest(path, one[1], Step(one[2])) for one in found if one[2] in tuple(Step)]
 
 
-def respond(files: Files, request: Request, reply: Reply) -> None:
+def respond(files: Files, request: RecoverRequest, reply: Reply) -> None:
     """Write the reply to a request, and remove those that killed commands have left behind."""
     try:
         for name in files.list_names(request.path):

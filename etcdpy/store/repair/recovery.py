@@ -11,7 +11,7 @@ from contextlib import suppress
 from typing import Final, NamedTuple
 
 from etcdpy.base.errors import FatalError
-from etcdpy.base.levels import V2
+from etcdpy.base.levels import LEVEL_V2
 from etcdpy.consensus.messages import Entry, SnapshotMeta
 from etcdpy.store.damage import DamagedStoreError
 from etcdpy.store.disk.files import Files, opened
@@ -72,7 +72,7 @@ def choose(
     log = replay(snapshots.files, segments, 0, memory_bytes)
     problem = f"the log begins after entry {log.spans.compacted_index}"
     if log.joins(0, 0):
-        choice = RecoveryPoint(SnapshotMeta(), V2, None, log, skipped)
+        choice = RecoveryPoint(SnapshotMeta(), LEVEL_V2, None, log, skipped)
         problem = _find_rejection(choice, accept)
         if problem is None:
             return choice

@@ -13,7 +13,7 @@ import msgpack
 from etcdpy.base.blocks import HEADER_BYTES, ChecksumChain, read_header
 from etcdpy.base.errors import ContentError, FatalError
 from etcdpy.base.go.os_errors import reason_of
-from etcdpy.base.levels import V2
+from etcdpy.base.levels import LEVEL_V2
 from etcdpy.base.machine import SnapshotRow
 from etcdpy.consensus.messages import ConfState, SnapshotMeta
 from etcdpy.store.disk.files import Files, disk_error
@@ -56,7 +56,7 @@ class SnapshotReader:
             position, offset = self._read_header(store_id), 0
             if self.version == FIRST_VERSION:
                 self._footer: tuple[Any, ...] = ()
-                position = (*position, V2)
+                position = (*position, LEVEL_V2)
             else:
                 position, offset = self._read_position()
                 self._footer = position

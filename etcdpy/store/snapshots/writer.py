@@ -12,7 +12,7 @@ import msgpack
 
 from etcdpy.base.blocks import ChecksumChain
 from etcdpy.base.errors import FatalError, NoSpaceError
-from etcdpy.base.levels import V2
+from etcdpy.base.levels import LEVEL_V2
 from etcdpy.consensus.messages import SnapshotMeta
 from etcdpy.store.disk.files import ROOM_BYTES_MIN, Files, fatal_on_os_error, parent
 from etcdpy.store.snapshots.file_format import (
@@ -93,7 +93,7 @@ class SnapshotWriter:
     def finish(
         self,
         meta: SnapshotMeta,
-        level: int = V2,
+        level: int = LEVEL_V2,
         read: Callable[[SnapshotReader], None] = SnapshotReader.verify,
     ) -> None:
         """Sync the file, read it back, and give it the final name for the snapshot at `meta`.
@@ -141,7 +141,7 @@ class SnapshotWriter:
         """Return the body of the footer."""
         if self._first_meta is None:
             return bytes(msgpack.packb((*meta, level, *self._totals)))
-        assert (meta, level) == (self._first_meta, V2)
+        assert (meta, level) == (self._first_meta, LEVEL_V2)
         return bytes(msgpack.packb(self._totals))
 
     def _put(self, data: bytes) -> None:

@@ -28,7 +28,7 @@ def test_it_waits_until_it_is_settled(monkeypatch, own, size, waits):
     fake = mock.Mock(sleep=mock.AsyncMock())
     fake.list_members.side_effect = [first, [member(2, "voter")]]
     fake.cluster_size.return_value = size
-    monkeypatch.setattr(member_readiness, "members", fake)
+    monkeypatch.setattr(member_readiness, "stored_membership", fake)
     monkeypatch.setattr(member_readiness, "sleep", fake.sleep)
     monkeypatch.setattr(member_readiness, "notify_systemd", fake.notify)
     asyncio.run(member_readiness.notify_when_settled(None, 2))

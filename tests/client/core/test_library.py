@@ -168,7 +168,7 @@ def test_a_server_that_was_never_reached_can_fail_fast(connect, refusing):
 def test_tls_mistakes_are_explained(connect, echo, tmp_path):
     pair = Authority(tmp_path).issue("server", "server", dns=("localhost",))
     tls = ServerTls(TlsSettings(str(pair.cert), str(pair.key)), has_http2=True)
-    with ServerThread(tls=tls, is_plain=False, grpc=GrpcConfig({})) as server:
+    with ServerThread(tls=tls, accepts_cleartext=False, grpc=GrpcConfig({})) as server:
         for endpoint, text in [
             (f"https://127.0.0.1:{server.port}", "certificate verify failed: "),
             (f"http://127.0.0.1:{server.port}", "use an https:// endpoint"),

@@ -5,7 +5,7 @@ from typing import Any
 
 from etcdpy.base.error_texts import TOO_MANY_REQUESTS
 from etcdpy.base.errors import EtcdError
-from etcdpy.base.levels import V2
+from etcdpy.base.levels import LEVEL_V2
 from etcdpy.cluster.apply.applier import EntryApplier
 from etcdpy.cluster.apply.level import Level
 from etcdpy.cluster.apply.proposer import Proposer
@@ -47,13 +47,13 @@ class SlowestRandom(Random):
 class ApplyFixture:
     """One member's apply path, without consensus."""
 
-    def __init__(self, since: int = V2) -> None:
+    def __init__(self, since: int = LEVEL_V2) -> None:
         self.ledger = Ledger(SlowestRandom(), since=since)
         self.turns_to_prepare = 0  # turns until the data directory is ready for a feature level
         self.prepared: list[int] = []
         self.proposed: list[bytes] = []
         self.is_full = False
-        self.level = Level(V2, self._prepare)
+        self.level = Level(LEVEL_V2, self._prepare)
         self.applier = EntryApplier(
             [self.ledger],
             self.level,

@@ -1,6 +1,6 @@
 """A write queue for fake backends, which have no log."""
 
-from etcdpy.base.levels import V2
+from etcdpy.base.levels import LEVEL_V2
 from etcdpy.cluster.apply.applier import EntryApplier
 from etcdpy.cluster.apply.level import Level
 from etcdpy.cluster.apply.write_queue import WriteQueue
@@ -8,7 +8,7 @@ from etcdpy.cluster.apply.write_queue import WriteQueue
 
 def open_queue() -> WriteQueue:
     """Return a queue whose window stays empty, so that no write waits."""
-    level = Level(V2, lambda _: True)
+    level = Level(LEVEL_V2, lambda _: True)
     applier = EntryApplier(
         [], level, member_id=1, boot=1, applied=0, on_conf_change=lambda _: True, pending_max=1
     )

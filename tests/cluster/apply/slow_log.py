@@ -4,7 +4,7 @@ from collections import deque
 from collections.abc import Callable
 
 from etcdpy.base.errors import EtcdError
-from etcdpy.base.levels import V2
+from etcdpy.base.levels import LEVEL_V2
 from etcdpy.base.machine import EntryPosition
 from etcdpy.cluster.apply.applier import EntryApplier
 from etcdpy.cluster.apply.level import Level
@@ -84,7 +84,7 @@ class Member:
         self._credit_bytes = 0.0
         self.applier = EntryApplier(
             [Sink(SlowestRandom())],
-            Level(V2, lambda _: True),
+            Level(LEVEL_V2, lambda _: True),
             member_id=1,
             boot=1,
             applied=0,
@@ -109,7 +109,7 @@ class Member:
 
     def write(self, client: str, connection: object = 0, size: int = 0) -> Write:
         write = Write(self, size)
-        if self.queue.is_open(NOTE):
+        if self.queue.has_room_for(NOTE):
             write.start()
         else:
             self.queue.add(client, connection, write, size, (DEADLINE_S, 0.0))

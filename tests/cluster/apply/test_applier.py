@@ -8,8 +8,8 @@ import pytest
 
 from etcdpy.base.error_texts import KEY_EXISTS, TOO_MANY_REQUESTS
 from etcdpy.base.errors import EtcdError, FatalError
-from etcdpy.base.levels import V2
-from etcdpy.cluster.apply.applier import DECODED_BYTES_MAX, EntryApplier, Outcome
+from etcdpy.base.levels import LEVEL_V2
+from etcdpy.cluster.apply.applier import DECODED_BYTES_MAX, EntryApplier, ResultReceiver
 from etcdpy.cluster.apply.level import Level
 from etcdpy.consensus.codec import encode_conf_change
 from etcdpy.consensus.messages import ConfChange, ConfChangeKind, Entry, EntryKind
@@ -36,7 +36,7 @@ class Fixture:
         machine.on_sync = self.syncs.append
         self.applier = EntryApplier(
             [machine],
-            Level(V2, lambda _: True),
+            Level(LEVEL_V2, lambda _: True),
             member_id=member_id,
             boot=boot,
             applied=0,
@@ -55,7 +55,7 @@ class Fixture:
         assert applied.index == self.last_index
         return list(applied.rejected)
 
-    def register(self, command: Command, result: Outcome, deadline_s: float = 1.0) -> bytes:
+    def register(self, command: Command, result: ResultReceiver, deadline_s: float = 1.0) -> bytes:
         return self.applier.register(TREE, command, encode(command), result, deadline_s)
 
     def wrap(self, command: Command) -> bytes:
@@ -270,7 +270,9 @@ def tree_of(commands: list[Command]) -> Tree:
 def test_applying_continues_after_a_snapshot() -> None:
     fixture = Fixture()
     fixture.commit(fixture.wrap(set_key(b"old")))
-    fixture.applier.replace({TREE: tree_of([set_key(b"a"), set_key(b"b")])}, applied=7, level=V2)
+    fixture.applier.replace(
+        {TREE: tree_of([set_key(b"a"), set_key(b"b")])}, applied=7, level=LEVEL_V2
+    )
     assert fixture.tree.find_node(b"/1/old") is None
     with pytest.raises(FatalError, match="entry 9 does not follow the applied index 7"):
         fixture.applier.apply([Entry(2, 9, EntryKind.NORMAL, b"")])
@@ -284,7 +286,7 @@ def test_a_proposal_covered_by_a_snapshot_times_out() -> None:
         fixture = Fixture()
         result: asyncio.Future[Event] = loop.create_future()
         fixture.register(set_key(b"a"), result, 1.0)
-        fixture.applier.replace({TREE: tree_of([set_key(b"a")])}, applied=5, level=V2)
+        fixture.applier.replace({TREE: tree_of([set_key(b"a")])}, applied=5, level=LEVEL_V2)
         assert not result.done()
         fixture.applier.expire(2.0, lambda _: b"timed out")
         assert isinstance(result.exception(), EtcdError)
@@ -297,7 +299,7 @@ def test_a_proposal_after_a_snapshot_gets_its_result() -> None:
         fixture = Fixture()
         result: asyncio.Future[Event] = loop.create_future()
         data = fixture.register(set_key(b"mine"), result, 1.0)
-        fixture.applier.replace({TREE: tree_of([set_key(b"a")])}, applied=5, level=V2)
+        fixture.applier.replace({TREE: tree_of([set_key(b"a")])}, applied=5, level=LEVEL_V2)
         fixture.applier.apply([Entry(2, 6, EntryKind.NORMAL, data)])
         assert result.result().index == 2
 
@@ -308,7 +310,7 @@ def test_watchers_receive_the_events_of_a_snapshot_as_they_read() -> None:
     fixture = Fixture()
     watcher = fixture.tree.watch(b"/1", is_recursive=True, is_stream=True, since=0)
     reader = AbortableReader(watcher)
-    fixture.applier.replace({TREE: tree_of([set_key(b"a")] * 500)}, applied=500, level=V2)
+    fixture.applier.replace({TREE: tree_of([set_key(b"a")] * 500)}, applied=500, level=LEVEL_V2)
     assert [event.index for event in reader.events] == list(range(1, 501))
     assert (watcher.is_registered, reader.is_aborted) == (True, False)
 
@@ -323,7 +325,7 @@ def test_watchers_that_may_have_missed_an_event_are_aborted() -> None:
     )
     # It no longer has an owner.
     fixture.tree.watch(b"/1/a", is_recursive=False, is_stream=False, since=0)
-    fixture.applier.replace({TREE: tree_of([set_key(b"a")] * 1400)}, applied=1400, level=V2)
+    fixture.applier.replace({TREE: tree_of([set_key(b"a")] * 1400)}, applied=1400, level=LEVEL_V2)
     assert (early.is_aborted, early.events) == (True, [])
     assert (late.is_aborted, [event.index for event in late.events]) == (False, [1300])
     assert fixture.tree.hub.count == 0

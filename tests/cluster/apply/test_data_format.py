@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from etcdpy.base.errors import FatalError
-from etcdpy.base.levels import V2, V3, V3_ENGINE
+from etcdpy.base.levels import LEVEL_V2, LEVEL_V3, V3_ENGINE
 from etcdpy.cluster.apply.data_format import DataFormat
 from etcdpy.store.directory.datadir import DataDir
 from etcdpy.store.directory.layout import FORMAT_NAME
@@ -52,30 +52,30 @@ def until_ready(data_format: DataFormat, level: int) -> None:
 
 
 def test_a_new_directory_has_the_first_level(data_dir: DataDir) -> None:
-    assert DataFormat(data_dir).prepare(V2)
+    assert DataFormat(data_dir).prepare(LEVEL_V2)
 
 
 def test_a_slow_disk_does_not_block_the_loop(files: SlowFiles, data_dir: DataDir) -> None:
     data_format = DataFormat(data_dir)
     files.gate.clear()
-    assert not data_format.prepare(V3)
-    assert not data_format.prepare(V3)
-    assert data_dir.format_version == V2
+    assert not data_format.prepare(LEVEL_V3)
+    assert not data_format.prepare(LEVEL_V3)
+    assert data_dir.format_version == LEVEL_V2
     files.gate.set()
-    until_ready(data_format, V3)
-    assert data_dir.format_version == V3
+    until_ready(data_format, LEVEL_V3)
+    assert data_dir.format_version == LEVEL_V3
     with open(f"{data_dir.path}/{FORMAT_NAME}") as file:
         assert '"version": 2' in file.read()
-    assert data_format.prepare(V3)
+    assert data_format.prepare(LEVEL_V3)
 
 
 def test_a_second_upgrade_is_written_too(files: SlowFiles, data_dir: DataDir) -> None:
     data_format = DataFormat(data_dir)
     files.gate.clear()
-    assert not data_format.prepare(V3)
+    assert not data_format.prepare(LEVEL_V3)
     files.gate.set()
-    wait_until(lambda: data_dir.format_version == V3, DEADLINE_S, "the first write")
-    until_ready(data_format, V3)
+    wait_until(lambda: data_dir.format_version == LEVEL_V3, DEADLINE_S, "the first write")
+    until_ready(data_format, LEVEL_V3)
     until_ready(data_format, V3_ENGINE)
     assert data_dir.format_version == V3_ENGINE
 
@@ -83,5 +83,5 @@ def test_a_second_upgrade_is_written_too(files: SlowFiles, data_dir: DataDir) ->
 def test_a_disk_error_stops_the_member(files: SlowFiles, data_dir: DataDir) -> None:
     files.error = OSError(28, "No space left on device")
     with pytest.raises(FatalError, match=r"cannot write .*etcdpy\.format"):
-        until_ready(DataFormat(data_dir), V3)
-    assert data_dir.format_version == V2
+        until_ready(DataFormat(data_dir), LEVEL_V3)
+    assert data_dir.format_version == LEVEL_V2

@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 import pytest
 
-from etcdpy.base.levels import LATEST, SELF_HEALING, V2, V3
+from etcdpy.base.levels import LATEST, LEVEL_V2, LEVEL_V3, SELF_HEALING
 from etcdpy.cluster.apply.level import Level, LevelUpgrade
 from etcdpy.cluster.apply.level_upgrade import POLL_INTERVAL_S, LevelUpgrader, find_upgrade
 from etcdpy.consensus.messages import Role
@@ -24,24 +24,24 @@ class FakeStatus(NamedTuple):
 @pytest.mark.parametrize(
     ("peer_levels", "expected"),
     [
-        ([V3], LevelUpgrade(V3, 2)),
-        ([V3, V3, V3], LevelUpgrade(V3, 2)),
-        ([V3, V2, V3], None),  # one is not upgraded yet
-        ([V3, 0, V3], None),  # one is disconnected, and may come back as any release
+        ([LEVEL_V3], LevelUpgrade(LEVEL_V3, 2)),
+        ([LEVEL_V3, LEVEL_V3, LEVEL_V3], LevelUpgrade(LEVEL_V3, 2)),
+        ([LEVEL_V3, LEVEL_V2, LEVEL_V3], None),  # one is not upgraded yet
+        ([LEVEL_V3, 0, LEVEL_V3], None),  # one is disconnected, and may come back as any release
         ([], None),  # its own log is not applied yet
     ],
 )
 def test_all_members_must_be_connected_and_support_the_level(
     peer_levels: list[int], expected: LevelUpgrade | None
 ) -> None:
-    assert find_upgrade(Level(V2, lambda _: True), FakeStatus(), peer_levels) == expected
+    assert find_upgrade(Level(LEVEL_V2, lambda _: True), FakeStatus(), peer_levels) == expected
 
 
 def test_only_a_leader_raises_the_level_and_only_once() -> None:
-    level = Level(V2, lambda _: True)
-    assert find_upgrade(level, FakeStatus(Role.FOLLOWER), [V3]) is None
-    level.advance_to(V3)
-    assert find_upgrade(level, FakeStatus(), [V3]) is None
+    level = Level(LEVEL_V2, lambda _: True)
+    assert find_upgrade(level, FakeStatus(Role.FOLLOWER), [LEVEL_V3]) is None
+    level.advance_to(LEVEL_V3)
+    assert find_upgrade(level, FakeStatus(), [LEVEL_V3]) is None
 
 
 class Fixture:
@@ -116,7 +116,7 @@ def test_a_founder_with_join_that_has_started_and_is_gone_counts_as_self_healing
 
 def test_a_founder_that_has_announced_a_lower_level_is_not_left_behind() -> None:
     async def test(fixture: Fixture) -> None:
-        fixture.is_founded_by_join, fixture.peer_levels = True, [LATEST, LATEST, V2]
+        fixture.is_founded_by_join, fixture.peer_levels = True, [LATEST, LATEST, LEVEL_V2]
         await fixture.level_upgrader.start()
         fixture.peer_levels = [LATEST, LATEST, 0]
         await asyncio.sleep(10 * POLL_INTERVAL_S)
@@ -135,7 +135,7 @@ def test_an_upgrade_forwarded_to_another_leader_is_proposed_again() -> None:
         assert fixture.apply.proposed
         fixture.term = 2  # it leads again
         await fixture.commit()
-        assert fixture.apply.level.current == V2
+        assert fixture.apply.level.current == LEVEL_V2
         await fixture.commit()
         await start
         assert fixture.apply.level.current == LATEST

@@ -1,6 +1,6 @@
 """Entries that take several loop iterations to apply."""
 
-from etcdpy.base.levels import V2
+from etcdpy.base.levels import LEVEL_V2
 from tests.cluster.apply import ledger
 from tests.cluster.apply.fixture import NOW_S, TIMEOUT_S, ApplyFixture
 from tests.cluster.apply.ledger import Written
@@ -50,7 +50,7 @@ def test_a_snapshot_replaces_an_unfinished_entry() -> None:
     fixture.applier.replace(
         {ledger.NUMBER: (Written(3, 2, 1, b"slow"), Written(4, 2, 1, b"later"))},
         applied=4,
-        level=V2,
+        level=LEVEL_V2,
     )
     assert not future.done()  # its outcome is unknown
     fixture.skip_to(4)

@@ -85,7 +85,7 @@ def test_a_full_queue_rejects_from_the_longest_and_respects_the_flag() -> None:
     assert sum(one.error is None for one in noisy) == 2 * WINDOW_COUNT
     assert not any(one.error for one in member.flood(50, "other"))
     assert ("other", 50) in [wait[:2] for wait in member.queue.waiting.list_waits()]
-    assert member.queue.is_open("urgent")
+    assert member.queue.has_room_for("urgent")
 
 
 def test_waiting_writes_are_rejected_before_their_deadline_while_the_log_is_stalled() -> None:

@@ -96,7 +96,7 @@ class Model(Member):
 
     def send(self, key, size):
         write = Observed(self, key, size)
-        is_open = self.queue.is_open(NOTE)
+        is_open = self.queue.has_room_for(NOTE)
         assert is_open == (self.free_bytes > 0 and not self.count)
         if self.applier.pending_count + self.count > PENDING_MAX or (
             self.applier.pending_count == PENDING_MAX
@@ -208,7 +208,7 @@ def test_the_window_settles_at_three_round_trips_whatever_came_before():
 def test_each_round_trip_is_measured():
     member = Member(rate=10**6)
     for _ in range(2):
-        while member.queue.is_open(NOTE):
+        while member.queue.has_room_for(NOTE):
             member.write("noisy", size=63 * WRITE_BYTES)
         assert not member.write("quiet").is_started
         size_bytes = member.queue.window.size_bytes

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 import yarl
 
-from etcdpy.cli.common.http1 import Limits, Request, Server, send_request
+from etcdpy.cli.common.http1 import HttpRequest, Limits, Server, send_request
 from etcdpy.cli.etcdctl.v2.client import _locate
 from etcdpy.cluster.peers.client import PeerClient, pin_address
 from etcdpy.http.grpc.endpoints import Endpoint
@@ -100,7 +100,9 @@ def test_a_certificate_is_verified_without_the_zone(host: str, tmp_path: Path) -
             endpoint = Endpoint.parse(url)
             assert endpoint.server_name == "::1"
             server = Server.of(endpoint, ssl.create_default_context(cafile=authority.path))
-            response = await asyncio.to_thread(send_request, server, Request("GET", "/"), Limits())
+            response = await asyncio.to_thread(
+                send_request, server, HttpRequest("GET", "/"), Limits()
+            )
             assert response.body == b"ok"
 
     asyncio.run(check())

@@ -19,7 +19,7 @@ from etcdpy.http.sockets.listeners import open_listeners
 from etcdpy.http.tls.contexts import ServerTls
 from etcdpy.http.tls.settings import TlsSettings
 from etcdpy.server.member.route_tables import CLIENT_ROUTES
-from etcdpy.server.router import HttpServer
+from etcdpy.server.router import Router
 from tests.harness.blocking_client import BlockingClient
 from tests.harness.certificates import Authority
 from tests.harness.process import wait_until
@@ -107,7 +107,9 @@ def test_tls(call: Call, tmp_path: Path) -> None:
     authority = Authority(tmp_path)
     pair = authority.issue("server", "server", dns=("localhost",))
     tls = ServerTls(TlsSettings(str(pair.cert), str(pair.key)), has_http2=True)
-    with ServerThread(tls=tls, is_plain=False, grpc=GrpcConfig(Services().by_path())) as server:
+    with ServerThread(
+        tls=tls, accepts_cleartext=False, grpc=GrpcConfig(Services().by_path())
+    ) as server:
         known = ssl.create_default_context(cafile=str(authority.path))
         url = f"https://localhost:{server.port}"
         assert call([url], ECHO, b"x" * 100_000, tls=known) == CallResult(OK, b"x" * 100_000)
@@ -185,7 +187,7 @@ def test_a_server_that_responds_to_pings_is_kept(
     monkeypatch.chdir(tmp_path)
 
     async def run() -> None:
-        server = HttpServer(TreeBackend(), CLIENT_ROUTES, grpc=GrpcConfig(Services().by_path()))
+        server = Router(TreeBackend(), CLIENT_ROUTES, grpc=GrpcConfig(Services().by_path()))
         await server.start(open_listeners(["unix://server:1"]))
         server.set_ready()
         client = Client("unix://server:1", keepalive=PINGS)
@@ -221,7 +223,7 @@ def test_a_server_with_tls_and_without_http2(call: Call, tmp_path: Path) -> None
     authority = Authority(tmp_path)
     pair = authority.issue("server", "server", dns=("localhost",))
     tls = ServerTls(TlsSettings(str(pair.cert), str(pair.key)), has_http2=False)
-    with ServerThread(tls=tls, is_plain=False) as server:
+    with ServerThread(tls=tls, accepts_cleartext=False) as server:
         known = ssl.create_default_context(cafile=str(authority.path))
         refused = call([f"https://localhost:{server.port}"], ECHO, b"x", tls=known).status
     assert refused.code == 14

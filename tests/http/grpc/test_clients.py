@@ -45,7 +45,7 @@ def pair(tmp_path: Path) -> Pair:
 
 def serve(tls: ServerTls | None = None, services: Services | None = None) -> ServerThread:
     methods = {**(services or Services()).by_path(), **health_methods(), WHO.encode(): WhoAmI()}
-    return ServerThread(tls=tls, is_plain=tls is None, grpc=GrpcConfig(methods))
+    return ServerThread(tls=tls, accepts_cleartext=tls is None, grpc=GrpcConfig(methods))
 
 
 @pytest.fixture
@@ -219,7 +219,9 @@ class FixedRange(Method):
 def test_the_go_client(tmp_path: Path, pair: Pair, has_tls: bool) -> None:
     tls = ServerTls(TlsSettings(str(pair.cert), str(pair.key)), has_http2=True)
     grpc = GrpcConfig({b"/etcdserverpb.KV/Range": FixedRange()})
-    with ServerThread(tls=tls if has_tls else None, is_plain=not has_tls, grpc=grpc) as server:
+    with ServerThread(
+        tls=tls if has_tls else None, accepts_cleartext=not has_tls, grpc=grpc
+    ) as server:
         words = [
             find_original("etcdctl"),
             "--endpoints",

@@ -25,7 +25,7 @@ from etcdpy.http.http2 import frames
 from etcdpy.http.overload.limit_tracking import Limit, Limits
 from etcdpy.http.tls.contexts import ServerTls
 from etcdpy.http.tls.settings import TlsSettings
-from etcdpy.server.router import HttpServer
+from etcdpy.server.router import Router
 from tests.harness.http2 import DEADLINE_S, FORM, Http2Client, Reply
 from tests.harness.process import wait_until
 from tests.harness.secure import Files
@@ -43,7 +43,7 @@ class Setup:
     client: Http2Client
 
     @property
-    def server(self) -> HttpServer:
+    def server(self) -> Router:
         assert self.thread.server is not None
         return self.thread.server
 

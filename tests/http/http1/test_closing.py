@@ -9,7 +9,7 @@ from etcdpy.http.messages.request_head import HeadReader
 from etcdpy.http.overload.limit_tracking import Limit, LimitCounts, Limits
 from etcdpy.http.sockets.acceptor import PLAIN
 from etcdpy.server.member.route_tables import CLIENT_ROUTES
-from etcdpy.server.router import HttpServer
+from etcdpy.server.router import Router
 from tests.harness.virtual_time import run_virtual
 from tests.http.backend import TreeBackend
 
@@ -59,7 +59,7 @@ class RecordingTransport(asyncio.Transport):
 async def connect(reached: LimitCounts) -> RecordingTransport:
     backend = TreeBackend()
     backend.monitor.traffic.reached = reached
-    server = HttpServer(
+    server = Router(
         backend, CLIENT_ROUTES, cors=b"", limits=Limits(head_timeout_s=60.0, send_timeout_s=600.0)
     )
     server.read_budget.clock = server.loop.time

@@ -7,7 +7,7 @@ from functools import partial
 
 import pytest
 
-from etcdpy.cluster.apply.applier import Outcome
+from etcdpy.cluster.apply.applier import ResultReceiver
 from etcdpy.http.http1.connection import Connection
 from etcdpy.http.overload.limit_tracking import Limit, Limits
 from etcdpy.http.sockets.write_batch import BUFFERED_BYTES_MAX
@@ -174,7 +174,7 @@ def test_lines_may_end_without_carriage_returns(server: ServerThread) -> None:
     assert statuses(exchange(server.port, data + request()).data) == [201, 200]
 
 
-Held = list[tuple[Command, Outcome]]
+Held = list[tuple[Command, ResultReceiver]]
 
 
 @pytest.fixture
@@ -457,7 +457,7 @@ def test_a_failure_to_render_a_response_does_not_reach_the_applier(
 
     monkeypatch.setattr(KeysRenderer, "respond_error", fail)
     monkeypatch.setattr(KeysRenderer, "head_lines", fail)
-    monkeypatch.setattr(KeysRenderer, "encode_plain", fail)
+    monkeypatch.setattr(KeysRenderer, "encode_default_framing", fail)
     for query in (b"", b"?prevIndex=9999"):  # one write succeeds, and one is rejected when applied
         with connect(server.port) as sock:
             sock.sendall(put(b"/v2/keys/w" + query, b"value=1", is_last=False))

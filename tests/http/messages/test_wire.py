@@ -12,7 +12,7 @@ SHORT = b"x" * 2048
 LONG = b"x" * 2049
 
 
-def encode(response: Response, framing: Framing = wire.PLAIN) -> bytes:
+def encode(response: Response, framing: Framing = wire.DEFAULT_FRAMING) -> bytes:
     return wire.encode(response, framing, DATE)
 
 
@@ -64,7 +64,7 @@ def test_a_closing_response_has_connection_close() -> None:
     response = Response(417, is_bare=True, is_closing=True)
     assert b"Connection: close\r\n" in encode(response)
     assert b"Access-Control" not in encode(response)
-    assert not wire.is_keep_alive(response, wire.PLAIN)
+    assert not wire.is_keep_alive(response, wire.DEFAULT_FRAMING)
     assert b"Connection: close\r\n" in encode(Response(200), Framing(is_keep_alive=False))
     assert b"Connection" not in encode(Response(200))
 

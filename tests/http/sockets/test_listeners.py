@@ -118,8 +118,8 @@ def test_plain_and_tls_share_a_socket_only_if_allowed() -> None:
     port = free_port()
     urls = [f"http://127.0.0.1:{port}", f"https://127.0.0.1:{port}", "https://127.0.0.1:0"]
     shared, secure = listeners = open_listeners(urls)
-    assert (shared.is_plain, shared.is_tls) == (True, True)
-    assert (secure.is_plain, secure.is_tls) == (False, True)
+    assert (shared.accepts_cleartext, shared.is_tls) == (True, True)
+    assert (secure.accepts_cleartext, secure.is_tls) == (False, True)
     close_listeners(listeners)
     with pytest.raises(ConfigError, match="address already in use"):
         open_listeners(urls, is_shared=False)
@@ -130,7 +130,7 @@ def test_a_unix_socket_file_is_removed_with_its_listener(
 ) -> None:
     monkeypatch.chdir(tmp_path)
     (listener,) = open_listeners(["unix://Sock:1", "unixs://Sock:1"])
-    assert (listener.is_plain, listener.is_tls) == (True, True)
+    assert (listener.accepts_cleartext, listener.is_tls) == (True, True)
     assert listening_address(listener) == "Sock:1"
     with socket.socket(socket.AF_UNIX) as client:
         client.connect("Sock:1")

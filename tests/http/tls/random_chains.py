@@ -9,7 +9,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from etcdpy.http.tls.certificates import describe_host_mismatch
 from etcdpy.http.tls.chains import TrustStore
-from etcdpy.http.tls.x509 import Usage, parse_certificate
+from etcdpy.http.tls.x509 import KeyUsage, parse_certificate
 
 NOW_S = 1_800_000_000
 KEYS = [Ed25519PrivateKey.from_private_bytes(bytes([number]) * 32) for number in range(6)]
@@ -40,7 +40,7 @@ class Case(NamedTuple):
                 roots.append(parse_certificate(der))
             except ValueError:
                 continue
-        store = TrustStore(roots, Usage.SERVER if self.host else Usage.CLIENT)
+        store = TrustStore(roots, KeyUsage.SERVER if self.host else KeyUsage.CLIENT)
         try:
             leaf = store.verify(tuple(self.presented), NOW_S).chain[0]
         except OSError as error:

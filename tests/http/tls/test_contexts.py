@@ -77,7 +77,7 @@ def test_plain_and_tls_on_one_socket_are_distinguished_by_the_first_byte(
 def test_plain_http_on_a_tls_socket_gets_no_response(
     pair: Pair, logged: pytest.LogCaptureFixture
 ) -> None:
-    with ServerThread(tls=ServerTls(settings(pair)), is_plain=False) as server:
+    with ServerThread(tls=ServerTls(settings(pair)), accepts_cleartext=False) as server:
         with socket.create_connection(("127.0.0.1", server.port), DEADLINE_S) as sock:
             sock.sendall(b"GET /version HTTP/1.1\r\nHost: x\r\n\r\n")
             try:
@@ -89,7 +89,7 @@ def test_plain_http_on_a_tls_socket_gets_no_response(
 
 
 def test_a_silent_client_that_disconnects_is_cleaned_up(pair: Pair) -> None:
-    with ServerThread(tls=ServerTls(settings(pair)), is_plain=False) as server:
+    with ServerThread(tls=ServerTls(settings(pair)), accepts_cleartext=False) as server:
         for _ in range(3):
             socket.create_connection(("127.0.0.1", server.port), DEADLINE_S).close()
         assert get_status(server.port, client_context(None)) == 200
@@ -327,7 +327,7 @@ def test_a_peer_certificate_must_match_the_remote_address(
 ) -> None:
     peer = authority.issue("peer", "peer", ips=names[0], dns=names[1])
     tls = ServerTls(settings(pair, trusted_ca_file=authority.path, has_source_check=True))
-    with ServerThread(PEER_ROUTES, tls=tls, is_plain=False) as server:
+    with ServerThread(PEER_ROUTES, tls=tls, accepts_cleartext=False) as server:
         if not error_text:
             assert get_status(server.port, client_context(authority, peer)) == 200
             return

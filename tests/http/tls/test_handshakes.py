@@ -52,7 +52,7 @@ def rejections(caplog, count):
 
 def test_tcp_probes_are_logged_at_debug_level(tls, caplog):
     caplog.set_level("DEBUG", "etcdpy.embed")
-    with ServerThread(tls=tls, is_plain=False) as server:
+    with ServerThread(tls=tls, accepts_cleartext=False) as server:
         for is_reset in (False, True):  # HAProxy's checks end with a reset
             with socket.create_connection(("127.0.0.1", server.port)) as sock:
                 sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", is_reset, 0))
@@ -65,7 +65,7 @@ def test_a_handshake_times_out_after_ten_seconds(tls, caplog, monkeypatch, sent,
     monkeypatch.setattr(acceptor, "HANDSHAKE_TIMEOUT_S", 0.2)
     caplog.set_level("DEBUG", "etcdpy.embed")
     with (
-        ServerThread(tls=tls, is_plain=False) as server,
+        ServerThread(tls=tls, accepts_cleartext=False) as server,
         socket.socket() as sock,
     ):
         sock.settimeout(DEADLINE_S)
@@ -112,7 +112,7 @@ def test_no_handshake_starts_for_a_client_that_has_left_the_queue(hello, tls, mo
             with socket.create_connection(("127.0.0.1", server.port), DEADLINE_S) as sock:
                 sock.sendall(hello)
 
-    with ServerThread(tls=tls, is_plain=False) as server:
+    with ServerThread(tls=tls, accepts_cleartext=False) as server:
         server.call(come_and_go)
         assert {error for _, error in rejections(caplog, 10)} == {"EOF"}
         wait_until(lambda: not server.server.handshakes.waiting, DEADLINE_S, "the queue is empty")

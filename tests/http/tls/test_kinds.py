@@ -24,7 +24,7 @@ from etcdpy.http.tls import chains
 from etcdpy.http.tls.chains import TrustStore
 from etcdpy.http.tls.contexts import ClientTls, ServerTls
 from etcdpy.http.tls.settings import TlsSettings
-from etcdpy.http.tls.x509 import Usage, parse_certificate
+from etcdpy.http.tls.x509 import KeyUsage, parse_certificate
 from tests.harness.certificates import CLIENT_AUTH, SERVER_AUTH, Pair
 from tests.harness.originals import find_original
 from tests.harness.process import ROOT, Kind, tied_to_parent, wait_until
@@ -125,7 +125,7 @@ def test_a_listener_with_pyopenssl_accepts_the_same_clients(clients, implementat
 
 def test_our_own_rules_agree_without_the_checks_of_openssl(clients):
     roots = {each.der for case in clients.cases.values() for each in case.trusted}
-    store = TrustStore(map(parse_certificate, roots), Usage.CLIENT)
+    store = TrustStore(map(parse_certificate, roots), KeyUsage.CLIENT)
 
     def is_accepted(name):
         try:
@@ -310,7 +310,7 @@ def test_many_intermediates_cost_a_limited_number_of_signature_checks(monkeypatc
     checks = []
     monkeypatch.setattr(chains, "is_signed_by", lambda *pair: not checks.append(pair))
     with pytest.raises(ssl.SSLCertVerificationError, match="unknown authority"):
-        TrustStore([], Usage.CLIENT).verify(
+        TrustStore([], KeyUsage.CLIENT).verify(
             tuple(each.der for each in (leaf(first), *others)), time.time()
         )
     assert 12 < len(checks) <= chains.SIGNATURE_CHECKS_MAX
@@ -319,7 +319,7 @@ def test_many_intermediates_cost_a_limited_number_of_signature_checks(monkeypatc
 def test_only_the_newest_chains_are_cached(monkeypatch):
     monkeypatch.setattr(chains, "CACHED_CHAINS_MAX", 2)
     root = issue("root", None, CA)
-    store = TrustStore([parse_certificate(root.der)], Usage.CLIENT)
+    store = TrustStore([parse_certificate(root.der)], KeyUsage.CLIENT)
     presented = [(leaf(root).der,) for _ in range(3)]
     first = [store.verify(each, time.time()) for each in presented]
     assert store.verify(presented[2], time.time()) is first[2]
@@ -328,7 +328,7 @@ def test_only_the_newest_chains_are_cached(monkeypatch):
 
 def test_no_damaged_certificate_is_accepted_or_raises_another_error(clients):
     case = clients.cases["constrained name a.test"]
-    store = TrustStore([parse_certificate(case.trusted[0].der)], Usage.CLIENT)
+    store = TrustStore([parse_certificate(case.trusted[0].der)], KeyUsage.CLIENT)
     der = case.presented[0].der
     for at in range(len(der)):
         for damaged in (der[:at], der[:at] + bytes([der[at] ^ 0x81]) + der[at + 1 :]):

@@ -111,7 +111,7 @@ def address(request, files, echo, implementation, verifies_clients):
     async def start():
         authority = files.authority.path if verifies_clients else ""
         paths = map(str, (files.server.cert, files.server.key, authority))
-        listener = Listener(sock, is_plain=False, is_tls=True)
+        listener = Listener(sock, accepts_cleartext=False, is_tls=True)
         acceptor = Acceptor([listener], lambda _: echo, 1, ServerTls(TlsSettings(*paths)))
         acceptor.start()
         return acceptor

@@ -13,7 +13,7 @@ from etcdpy.http.usage.limits import RateLimiter
 from etcdpy.http.usage.summary import Snapshot
 from etcdpy.http.usage.usage import Usage
 from etcdpy.server.member.route_tables import CLIENT_ROUTES
-from etcdpy.server.router import HttpServer
+from etcdpy.server.router import Router
 from etcdpy.server.v3.metering import peek_user, policies_of
 from tests.http.backend import TreeBackend
 from tests.http.socketless import Transport
@@ -44,7 +44,7 @@ class MeteredCaller(Caller):
 
 def connect_v2(backend: TreeBackend, usage: Usage | None) -> Connection:
     """Return an HTTP/1 connection whose responses are discarded."""
-    server = HttpServer(backend, CLIENT_ROUTES)
+    server = Router(backend, CLIENT_ROUTES)
     server.read_budget.clock = lambda: 0.0  # each request is served at once
     if usage is not None:
         usage.v2_users.lookup = backend.authorizer.peek_user

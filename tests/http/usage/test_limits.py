@@ -24,7 +24,7 @@ def make(
 
 
 def admitted(limiter: RateLimiter, client: Client) -> int:
-    return sum(limiter.admit(client) for _ in range(1000))
+    return sum(limiter.take_token(client) for _ in range(1000))
 
 
 @pytest.mark.parametrize(("rate", "burst", "size"), [(100, 0, 100), (100, 7, 7), (1, 0, 1)])
@@ -51,9 +51,9 @@ def test_many_other_clients_do_not_refill_the_bucket_of_a_client_over_its_limit(
     limiter.reject_later(A, "v3", lambda: None)
     for number in range(3 * BUCKETS_MAX):
         loop.now_s += 1e-7
-        assert limiter.admit(Client("address", b"%d" % number))
+        assert limiter.take_token(Client("address", b"%d" % number))
     assert len(limiter._buckets) <= BUCKETS_MAX
-    assert not limiter.admit(A)
+    assert not limiter.take_token(A)
 
 
 def test_a_client_that_retries_at_once_gets_rejections_at_the_rate_of_its_limit() -> None:
@@ -62,7 +62,7 @@ def test_a_client_that_retries_at_once_gets_rejections_at_the_rate_of_its_limit(
 
     def send() -> None:
         nonlocal served
-        while limiter.admit(A):
+        while limiter.take_token(A):
             served += 1
         limiter.reject_later(A, "v3", send)
 

@@ -14,7 +14,7 @@ import pytest
 
 from etcdpy.base.errors import ConfigError
 from etcdpy.server.backup.target import BackupError
-from etcdpy.server.restore.continuous.restoring import Request, rehearse
+from etcdpy.server.restore.continuous.restoring import RestoreGoal, rehearse
 from tests.harness.clock import write_offset
 from tests.harness.cluster import Cluster
 from tests.harness.metrics import metrics
@@ -76,7 +76,7 @@ class Round:
     def _restores(self) -> bool:
         revision = max(revision for _, revision in served(self._cluster.leader()).values())
         with suppress(BackupError, ConfigError):
-            return rehearse(self._backup.archive, Request()).moment.revision == revision
+            return rehearse(self._backup.archive, RestoreGoal()).moment.revision == revision
         return False
 
     def _inject(self, fault: str) -> None:

@@ -11,12 +11,12 @@ from etcdpy.mvcc.encoded_kv import key_of
 from etcdpy.mvcc.lease.requests import LeaseCheckpoint, LeaseGrant, LeaseRevoke
 from etcdpy.mvcc.machine import KVStateMachine
 from etcdpy.mvcc.results import Result
-from etcdpy.pb.base import Request
+from etcdpy.pb.base import V3Request
 from etcdpy.pb.errors import LEASE_EXISTS, LEASE_NOT_FOUND, ErrorKind, V3Error
 from etcdpy.pb.requests import PutRequest
 from tests.sizes.round_trips import changes_of
 
-KINDS: dict[type[Request], int] = {
+KINDS: dict[type[V3Request], int] = {
     PutRequest: command.PUT,
     LeaseGrant: command.LEASE_GRANT,
     LeaseRevoke: command.LEASE_REVOKE,
@@ -24,7 +24,7 @@ KINDS: dict[type[Request], int] = {
 }
 
 
-def apply(keys: KVStateMachine, request: Request, index: int = 5, term: int = 2) -> Result:
+def apply(keys: KVStateMachine, request: V3Request, index: int = 5, term: int = 2) -> Result:
     entry = keys.decode(command.Command(KINDS[type(request)], request).encode())
     while (result := keys.apply(entry, EntryPosition(index, term, 2))) is UNFINISHED:
         pass
@@ -32,7 +32,7 @@ def apply(keys: KVStateMachine, request: Request, index: int = 5, term: int = 2)
     return result
 
 
-def error_of(keys: KVStateMachine, request: Request, index: int = 5, term: int = 2) -> ErrorKind:
+def error_of(keys: KVStateMachine, request: V3Request, index: int = 5, term: int = 2) -> ErrorKind:
     with pytest.raises(V3Error) as rejected:
         apply(keys, request, index, term)
     return rejected.value.kind

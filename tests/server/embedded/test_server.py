@@ -169,14 +169,13 @@ def test_a_disk_failure_stops_only_that_member(monkeypatch: pytest.MonkeyPatch) 
     with Server(unsafe_no_fsync=True) as other:
         server = Server()
         server.start()
-        with monkeypatch.context() as patch:
+        # Connect first, because a write of the member's own may stop it as soon as the disk fails.
+        connection = socket.create_connection(("127.0.0.1", urlsplit(server.client_url).port or 0))
+        with connection, monkeypatch.context() as patch:
             patch.setattr(MeasuredFiles, "write", fail)
-            with socket.create_connection(
-                ("127.0.0.1", urlsplit(server.client_url).port or 0)
-            ) as c:
-                c.sendall(b"PUT /v2/keys/a HTTP/1.1\r\nHost: a\r\n\r\n")
-                with pytest.raises(ServerError, match=r"(?i)input/output error"):
-                    server.join(DEADLINE_S)
+            connection.sendall(b"PUT /v2/keys/a HTTP/1.1\r\nHost: a\r\n\r\n")
+            with pytest.raises(ServerError, match=r"(?i)input/output error"):
+                server.join(DEADLINE_S)
         with pytest.raises(ServerError):
             server.stop()
         assert put(other, "a") == 2

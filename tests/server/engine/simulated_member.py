@@ -18,7 +18,7 @@ from etcdpy.consensus.messages import Role
 from etcdpy.mvcc import command as commands
 from etcdpy.mvcc.engine.version_file import index_name, versions_name
 from etcdpy.mvcc.machine import NUMBER as KEYS
-from etcdpy.pb.base import Request
+from etcdpy.pb.base import V3Request
 from etcdpy.pb.requests import CompactionRequest, DeleteRangeRequest, PutRequest
 from etcdpy.server.bootstrap.bootstrap import InitialState, start_up
 from etcdpy.server.engine.loading import read_manifest
@@ -135,7 +135,7 @@ class SimulatedMember:
                     self.runner.tick()
                 await asyncio.sleep(0.001)
 
-    def propose(self, kind: int, request: Request) -> "asyncio.Future[Any]":
+    def propose(self, kind: int, request: V3Request) -> "asyncio.Future[Any]":
         command, result = commands.Command(kind, request), asyncio.Future()
         self.replica.proposer.propose(KEYS, command, command.encode(), result)
         return result

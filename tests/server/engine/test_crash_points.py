@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 import pytest
 
-from etcdpy.base.levels import V2, V3_ENGINE
+from etcdpy.base.levels import LEVEL_V2, V3_ENGINE
 from etcdpy.server.engine import log_shrinking
 from tests.server.engine.simulated_member import Disk, SimulatedMember, in_loop, running
 from tests.store.simulated_files import SimulatedFiles
@@ -82,7 +82,7 @@ async def migrate(member: SimulatedMember, recording: Recording) -> None:
 
 async def check_restart(crash: Crash, digests: list[bytes], *, cuts_power: bool) -> None:
     disk = Disk(crash.files)
-    async with running(disk, V2) as member:
+    async with running(disk, LEVEL_V2) as member:
         digest = member.keys.digest()
         count = crash.acknowledged_count
         assert digest in digests[count - 1 : count + 1], crash.name
@@ -92,7 +92,7 @@ async def check_restart(crash: Crash, digests: list[bytes], *, cuts_power: bool)
         assert all(name.endswith(".snapshot") for name in names), (crash.name, names)
     assert not disk.open_paths
     if cuts_power:  # the restart must not have relied on anything that was only in the page cache
-        async with running(Disk(disk.files.crash(0.0)), V2) as member:
+        async with running(Disk(disk.files.crash(0.0)), LEVEL_V2) as member:
             assert member.keys.digest() == digest, crash.name
 
 

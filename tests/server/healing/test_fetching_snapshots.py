@@ -7,7 +7,7 @@ from itertools import count
 
 import pytest
 
-from etcdpy.base.levels import LATEST, V2
+from etcdpy.base.levels import LATEST, LEVEL_V2
 from etcdpy.cluster.apply.level import LevelUpgrade, encode, encode_no_op
 from etcdpy.cluster.peers.protocol import Identity, handshake_headers
 from etcdpy.cluster.peers.snapshot_pull import INDEX_MIN, PULL_PATH
@@ -226,7 +226,7 @@ def test_a_conflicting_log_is_neither_joined_nor_replaced(cluster):
     keys_of(c)
     c.stop()
     # As if its last term had another leader.
-    forge_log_value(c, encode_no_op(), encode(LevelUpgrade(V2, 1)))
+    forge_log_value(c, encode_no_op(), encode(LevelUpgrade(LEVEL_V2, 1)))
     damage_snapshots(c)
     c.constants[FETCHING + "LISTEN_S"] = 0
     before = files_of(c)

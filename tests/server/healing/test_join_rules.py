@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from etcdpy.base.levels import SELF_HEALING, V2
+from etcdpy.base.levels import LEVEL_V2, SELF_HEALING
 from etcdpy.cluster.membership.conf_changes import apply_silently, change_to_remove
 from etcdpy.cluster.membership.journal import Action
 from etcdpy.server.healing import join_rules
@@ -128,7 +128,7 @@ def test_a_reason_is_final_only_if_it_holds_for_the_leader() -> None:
     assert respond(WIPED, view_of(*VOTERS)).is_final
     assert not respond(WIPED, follower).is_final
     assert respond(WIPED, follower._replace(level=SELF_HEALING - 1)).is_final
-    assert not respond(WIPED, view_of(leader_id=0, level=V2)).is_final  # it has just joined
+    assert not respond(WIPED, view_of(leader_id=0, level=LEVEL_V2)).is_final  # it has just joined
 
 
 def test_a_newcomer_joins_as_a_learner_even_while_a_voter_is_down() -> None:
@@ -195,7 +195,7 @@ def test_a_member_that_may_have_had_a_store_gets_a_new_id() -> None:
 
 
 def test_a_founder_invites_only_the_other_new_founders() -> None:
-    blank = view_of(leader_id=0, term=1, level=V2)
+    blank = view_of(leader_id=0, term=1, level=LEVEL_V2)
     response = respond(WIPED, blank, founders=VOTERS)
     assert (response.verdict, response.member_id, response.members) == (Verdict.FOUND, 3, VOTERS)
     for request in (NEWCOMER, WIPED._replace(loss=Loss.EMPTY)):

@@ -15,7 +15,7 @@ from etcdpy.base.manual import MANUAL
 from etcdpy.server.restore.continuous.bump import BUMP_STEP
 from etcdpy.store.disk.files import OsFiles
 from etcdpy.store.markers import recover_files
-from etcdpy.store.markers.recover_files import Request, Step
+from etcdpy.store.markers.recover_files import RecoverRequest, Step
 from tests.cli.etcdctl.in_process import run as etcdctl
 from tests.harness.certificates import Authority
 from tests.harness.cluster import Cluster, ClusterMember
@@ -263,7 +263,7 @@ def test_lost_members_that_return_rejoin_and_keep_the_writes_that_only_they_have
 
         # A confirmation does not outlast the process that made the survey.
         a.launch()
-        request = Request(str(a.data_dir), secrets.token_hex(8), Step.SURVEY)
+        request = RecoverRequest(str(a.data_dir), secrets.token_hex(8), Step.SURVEY)
         assert exchange(a, request).lost == ("m2", "m3")
         wait_until_status_names_the_command(a)
         a.kill()

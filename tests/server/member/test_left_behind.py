@@ -40,7 +40,7 @@ class Watched:
         members = [Member(n, (), f"m{n}", is_learner=n == 4) for n in range(1, 5)]
         clock = SimpleNamespace(time=lambda: self.ticks * left_behind.INTERVAL_S)
         monkeypatch.setattr(left_behind, "running_loop", lambda: clock)
-        self.monitor = left_behind.StandingMonitor(
+        self.monitor = left_behind.LeftBehindMonitor(
             SimpleNamespace(election_timeout_ms=1000, request_timeout_s=2),
             replica,
             SimpleNamespace(members=members),

@@ -17,7 +17,7 @@ import pytest
 
 from etcdpy.http.sockets.acceptor import ConnectionInfo
 from etcdpy.server.member.route_tables import CLIENT_ROUTES
-from etcdpy.server.router import HttpServer
+from etcdpy.server.router import Router
 from etcdpy.server.v2 import listing_body
 from etcdpy.tree import old_values
 from etcdpy.tree.command import Command, CommandKind
@@ -36,7 +36,7 @@ VALUES = (b"", b"a=1&b=2", b"\\n\n\r\x000", b"\xff", b"long" * 40)
 class Client(asyncio.Transport):
     """One request, and the transport of its connection. A slow one is full after each write."""
 
-    def __init__(self, server: HttpServer, line: str, body: bytes = b"", *, is_slow=False):
+    def __init__(self, server: Router, line: str, body: bytes = b"", *, is_slow=False):
         super().__init__()
         self.line, self.data = line, b""
         self.is_slow, self.is_closed, self._is_paused = is_slow, False, False
@@ -105,7 +105,7 @@ class Run:
         self.now_s = asyncio.get_running_loop().time
         self.backend = TreeBackend()
         self.backend.now_ns = lambda: EPOCH_S * 10**9 + int(self.now_s() * 1e9)
-        self.server = HttpServer(self.backend, CLIENT_ROUTES)
+        self.server = Router(self.backend, CLIENT_ROUTES)
         self.model = Model(self.backend.tree.index)
         self.reads: list[Read] = []
         self.recent = [((), "lines")]  # clients often read the same, and then share a listing

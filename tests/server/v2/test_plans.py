@@ -10,7 +10,7 @@ from etcdpy.http.messages.form import FORM_TYPE
 from etcdpy.http.messages.wire import Request
 from etcdpy.server.v2 import plans
 from etcdpy.server.v2.backend import RaftStatus
-from etcdpy.server.v2.plans import KeysRenderer, Plan, Read, Watch, Write
+from etcdpy.server.v2.plans import KeysRenderer, Plan, ReadPlan, WatchPlan, WritePlan
 from etcdpy.tree.command import Command, CommandKind
 from etcdpy.tree.event import Event, NodeView
 
@@ -28,7 +28,7 @@ def plan(method: str, target: bytes, body: bytes | None = None) -> Plan:
 
 def command(method: str, target: bytes, body: bytes | None = None) -> Command:
     found = plan(method, target, body)
-    assert isinstance(found, Write)
+    assert isinstance(found, WritePlan)
     return found.command
 
 
@@ -36,7 +36,7 @@ def command(method: str, target: bytes, body: bytes | None = None) -> Command:
     ("path", "inside"), [(b"", b"/1"), (b"/", b"/1"), (b"/a", b"/1/a"), (b"/a/b/", b"/1/a/b")]
 )
 def test_keys_are_stored_below_their_prefix_in_the_tree(path: bytes, inside: bytes) -> None:
-    assert plan("GET", path) == Read(inside)
+    assert plan("GET", path) == ReadPlan(inside)
     assert command("PUT", path).path == inside
 
 
@@ -99,12 +99,12 @@ def test_a_command_carries_the_request_parameters() -> None:
 
 
 def test_the_parameters_of_a_get_select_the_kind_of_read() -> None:
-    assert plan("GET", b"/a?recursive=true&sorted=true") == Read(b"/1/a", True, True, False)
-    assert plan("GET", b"/a?wait=true&quorum=true&stream=true") == Read(b"/1/a", is_quorum=True)
-    assert plan("GET", b"/a?waitIndex=5&stream=true") == Read(b"/1/a")
-    assert plan("HEAD", b"/a?quorum=true") == Read(b"/1/a")
-    assert plan("GET", b"/a?wait=1&waitIndex=7") == Watch(b"/1/a", False, False, 7)
-    assert plan("GET", b"/?wait=1&recursive=1&stream=1") == Watch(b"/1", True, True, 0)
+    assert plan("GET", b"/a?recursive=true&sorted=true") == ReadPlan(b"/1/a", True, True, False)
+    assert plan("GET", b"/a?wait=true&quorum=true&stream=true") == ReadPlan(b"/1/a", is_quorum=True)
+    assert plan("GET", b"/a?waitIndex=5&stream=true") == ReadPlan(b"/1/a")
+    assert plan("HEAD", b"/a?quorum=true") == ReadPlan(b"/1/a")
+    assert plan("GET", b"/a?wait=1&waitIndex=7") == WatchPlan(b"/1/a", False, False, 7)
+    assert plan("GET", b"/?wait=1&recursive=1&stream=1") == WatchPlan(b"/1", True, True, 0)
 
 
 @pytest.mark.parametrize(
@@ -180,9 +180,15 @@ def test_the_fast_encoder_agrees_with_the_general_one(
     renderer = KeysRenderer(CLUSTER_ID)
     for cors, date in ((wire.CORS, b"Date: a\r\n"), (b"", b"Date: b\r\n")):
         general = wire.encode(
-            wire.Response(status, renderer.head_lines(index, raft), body), wire.PLAIN, date, cors
+            wire.Response(status, renderer.head_lines(index, raft), body),
+            wire.DEFAULT_FRAMING,
+            date,
+            cors,
         )
-        assert renderer.encode_plain(status, index, raft, body, date=date, cors=cors) == general
+        assert (
+            renderer.encode_default_framing(status, index, raft, body, date=date, cors=cors)
+            == general
+        )
 
 
 @pytest.mark.parametrize(

@@ -29,7 +29,7 @@ def filled(keys: int, value: bytes = b"") -> Tree:
 
 def is_rejected(quota: Quota, asked: Command) -> bool:
     try:
-        quota.admit(asked)
+        quota.check_room(asked)
     except EtcdError as refusal:
         return refusal.code == QUOTA_EXCEEDED
     return False
@@ -91,7 +91,7 @@ def test_the_byte_quota_applies_without_a_key_quota() -> None:
 def test_a_rejection_reports_the_usage_and_the_quota() -> None:
     tree = filled(10, b"x")
     with pytest.raises(EtcdError, match=r"10 keys of 10, 40 bytes of 1000") as rejected:
-        Quota(tree, 10, 1000).admit(command(SET, b"/1/new"))
+        Quota(tree, 10, 1000).check_room(command(SET, b"/1/new"))
     assert rejected.value.index == tree.index
 
 

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from etcdpy.cluster.apply.applier import Outcome
+from etcdpy.cluster.apply.applier import ResultReceiver
 from etcdpy.server.member.route_tables import PEER_ROUTES
 from etcdpy.tree.command import Command
 from tests.http.rawsocket import connect, exchange, put, read_all, request
@@ -90,9 +90,9 @@ def test_stop_while_a_write_waits_for_its_commit(
     monkeypatch: pytest.MonkeyPatch, is_last: bool
 ) -> None:
     with ServerThread() as server:
-        waiting: list[Outcome] = []
+        waiting: list[ResultReceiver] = []
 
-        def submit(command: Command, outcome: Outcome) -> None:
+        def submit(command: Command, outcome: ResultReceiver) -> None:
             waiting.append(outcome)
 
         monkeypatch.setattr(server.backend, "submit", submit)

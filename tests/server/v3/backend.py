@@ -10,7 +10,7 @@ from etcdpy import CLUSTER_VERSION
 from etcdpy.base.errors import EtcdError
 from etcdpy.base.machine import EntryPosition, Progress
 from etcdpy.base.reported_version import ReportedVersion
-from etcdpy.cluster.apply.applier import Outcome
+from etcdpy.cluster.apply.applier import ResultReceiver
 from etcdpy.cluster.peers.services import ServiceTable
 from etcdpy.consensus.messages import Entry, EntryKind
 from etcdpy.http.usage.deletions import DeletionLog
@@ -97,8 +97,8 @@ class SmallBackend:
         self.rejection: EtcdError | None = None
         self.is_held = False  # commands and reads wait
         self.holds_confirmations = True  # whether `is_held` applies to them too
-        self.proposed: list[tuple[Command, Outcome]] = []
-        self.reading: list[Outcome] = []
+        self.proposed: list[tuple[Command, ResultReceiver]] = []
+        self.reading: list[ResultReceiver] = []
         self.repeated: list[tuple[float, Callable[[], None]]] = []
         self.notes: list[tuple[int, bytes]] = []  # to other members
         self.caught_up: set[int] = set()
@@ -107,7 +107,7 @@ class SmallBackend:
     def register_service(self, prefix, handler) -> None:
         self.services.register(prefix, handler)
 
-    def propose(self, command: Command, waiter: Outcome) -> None:
+    def propose(self, command: Command, waiter: ResultReceiver) -> None:
         if self.rejection is not None:
             raise self.rejection
         self.proposed.append((command, waiter))
@@ -141,14 +141,14 @@ class SmallBackend:
         self.notes.append((member_id, note))
         return True
 
-    def linearize(self, waiter: Outcome) -> None:
+    def linearize(self, waiter: ResultReceiver) -> None:
         if self.rejection is not None:
             raise self.rejection
         self.reading.append(waiter)
         if not self.is_held:
             self.complete_reads()
 
-    def confirm_leader(self, waiter: Outcome) -> None:
+    def confirm_leader(self, waiter: ResultReceiver) -> None:
         if self.holds_confirmations:
             self.linearize(waiter)
         else:

@@ -127,7 +127,7 @@ FAST_TXNS = [conditional(request_put=FAST_PUT), conditional(request_delete_range
 
 
 @pytest.mark.interpreted
-@pytest.mark.parametrize("step", ["admit", "check_quota", "propose_for"])
+@pytest.mark.parametrize("step", ["check_available", "check_quota", "propose_for"])
 def test_a_rule_in_any_step_of_admission_applies_to_every_form_of_a_write(
     step: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -18,7 +18,7 @@ from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.pb.errors import V3Error
 from etcdpy.pb.interval import KeyInterval
 from etcdpy.pb.requests import PutRequest, RangeRequest, read_put, read_range
-from etcdpy.pb.single_key import KeyWrite, find_lookup, maybe_read_put, maybe_read_txn
+from etcdpy.pb.single_key import SingleKeyTxn, find_lookup, maybe_read_put, maybe_read_txn
 from etcdpy.pb.txn import Compare, TxnRequest, read_txn
 from etcdpy.server.v3 import context, kv, reads
 from etcdpy.server.v3.backend import RequestLimits
@@ -94,7 +94,7 @@ def damage(random: Random, data: bytes) -> bytes:
     return data[:at] if random.random() < 0.1 else data[:at] + new + data[at + 1 :]
 
 
-def general_form(write: KeyWrite | PutRequest) -> PutRequest | TxnRequest:
+def general_form(write: SingleKeyTxn | PutRequest) -> PutRequest | TxnRequest:
     if isinstance(write, PutRequest):
         return write
     compare, txn = Compare(write.operation.key), TxnRequest()

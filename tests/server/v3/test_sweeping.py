@@ -3,7 +3,7 @@
 from etcdpy.mvcc.command import COMPACT, DELETE_RANGE, PUT, Command
 from etcdpy.mvcc.compaction import compact
 from etcdpy.mvcc.machine import KVStateMachine
-from etcdpy.pb.base import Request
+from etcdpy.pb.base import V3Request
 from etcdpy.pb.requests import CompactionRequest, DeleteRangeRequest, PutRequest
 from etcdpy.server.replica.compaction_runner import (
     CHANGES_PER_SLICE,
@@ -77,7 +77,7 @@ def test_freed_memory_is_reported_after_a_deletion_and_after_its_compaction() ->
     freed: list[int] = []
     sweeper.on_freed = freed.append
 
-    def apply(kind: int, request: Request) -> list[int]:
+    def apply(kind: int, request: V3Request) -> list[int]:
         backend.propose_internal(Command(kind, request))
         sweeper.on_applied()
         loop.pass_time(1.0)

@@ -8,9 +8,9 @@ from collections.abc import Callable, Sequence
 from itertools import count
 from typing import TYPE_CHECKING
 
-from etcdpy.base.levels import V3
+from etcdpy.base.levels import LEVEL_V3
 from etcdpy.base.reported_version import ReportedVersion
-from etcdpy.cluster.apply.applier import Outcome
+from etcdpy.cluster.apply.applier import ResultReceiver
 from etcdpy.cluster.peers.services import ServiceTable
 from etcdpy.consensus.status import Status
 from etcdpy.http.overload.response_memory import ResponseMemory
@@ -58,23 +58,23 @@ class MemberBackend:
 
     @property
     def supports_v3(self) -> bool:
-        return self._member.level.has(V3)
+        return self._member.level.has(LEVEL_V3)
 
     @property
     def is_learner(self) -> bool:
         return self.member_id in self._member.core.state.learners
 
-    def propose(self, command: Command, waiter: Outcome) -> None:
+    def propose(self, command: Command, waiter: ResultReceiver) -> None:
         self._member.propose_v3(command, waiter)
 
     def propose_internal(self, command: Command) -> None:
         self._member.propose_v3(command, Promise(lambda _: None))
         self.on_internal_command(command)
 
-    def linearize(self, waiter: Outcome) -> None:
+    def linearize(self, waiter: ResultReceiver) -> None:
         self._member.read(waiter.set_result)
 
-    def confirm_leader(self, waiter: Outcome) -> None:
+    def confirm_leader(self, waiter: ResultReceiver) -> None:
         """Probes belong to the driver, which only the whole-member simulator runs."""
         self.linearize(waiter)
 

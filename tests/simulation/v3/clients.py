@@ -9,7 +9,7 @@ from random import Random
 from typing import Any, NamedTuple
 
 from etcdpy.base.errors import EtcdError, FatalError
-from etcdpy.base.levels import V3
+from etcdpy.base.levels import LEVEL_V3
 from etcdpy.mvcc import command as commands
 from etcdpy.mvcc.auth.users import ROOT
 from etcdpy.mvcc.checks import check_request
@@ -26,7 +26,7 @@ from etcdpy.mvcc.results import (
     TxnResult,
 )
 from etcdpy.pb import rpc_pb2
-from etcdpy.pb.base import Request
+from etcdpy.pb.base import V3Request
 from etcdpy.pb.errors import COMPACTED, FUTURE_REVISION, ErrorKind, V3Error
 from etcdpy.pb.requests import (
     TARGET_MOD,
@@ -62,7 +62,7 @@ class PendingRead(NamedTuple):
     """A read in progress."""
 
     member: SimulatedMember
-    request: Request
+    request: V3Request
     reading: ReadOperation
     floor: int  # the highest acknowledged revision at its start; 0 if it may be stale
 
@@ -86,7 +86,7 @@ class V3Clients:
 
     def act(self, member: SimulatedMember, action: Action) -> None:
         """Carry out a client's action against `member`."""
-        if not member.level.has(V3):
+        if not member.level.has(LEVEL_V3):
             return
         _, act, _, b, c = action
         if act is Act.PUT:
@@ -148,7 +148,7 @@ class V3Clients:
             request.success.append(DeleteRangeRequest(*ALL_WITH_END))
         return request
 
-    def _read_request(self, b: int, c: int) -> Request:
+    def _read_request(self, b: int, c: int) -> V3Request:
         everything = RangeRequest(*ALL)
         if b % 3 == 0:
             everything.revision = max(1, self.acknowledged - c % 30)
@@ -169,7 +169,7 @@ class V3Clients:
         self,
         member: SimulatedMember,
         kind: int,
-        request: Request,
+        request: V3Request,
         then: Callable[[Result], None] = lambda _: None,
         *,
         is_root: bool = False,
@@ -216,7 +216,7 @@ class V3Clients:
 
     # Reads
 
-    def _read(self, member: SimulatedMember, request: Request, *, is_linearizable: bool) -> None:
+    def _read(self, member: SimulatedMember, request: V3Request, *, is_linearizable: bool) -> None:
         floor = self.acknowledged if is_linearizable else 0
 
         def begin(_: int) -> None:
@@ -250,7 +250,7 @@ class V3Clients:
         else:
             self._scheduler.after(APPLY_SLICE, self._continue_read, read)
 
-    def _check_error(self, request: Request, error: V3Error, floor: int) -> None:
+    def _check_error(self, request: V3Request, error: V3Error, floor: int) -> None:
         """Check that a read was rejected only for a compacted or a future revision."""
         ranges = request.success if isinstance(request, TxnRequest) else [request]
         revision = max(each.revision for each in ranges if isinstance(each, RangeRequest))

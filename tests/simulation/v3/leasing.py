@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 from etcdpy.mvcc import command as commands
 from etcdpy.mvcc.lease.requests import LeaseGrant, LeaseRevoke
 from etcdpy.mvcc.results import Result, TxnResult
-from etcdpy.pb.base import Request
+from etcdpy.pb.base import V3Request
 from etcdpy.pb.requests import PutRequest
 from etcdpy.pb.txn import Compare, TxnRequest
 from etcdpy.server.v3.lease.lessor import TimeLeft
@@ -43,7 +43,7 @@ class Writer(Protocol):
         self,
         member: "SimulatedMember",
         kind: int,
-        request: Request,
+        request: V3Request,
         then: Callable[[Result], None],
         /,
     ) -> None:

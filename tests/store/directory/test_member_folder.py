@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from etcdpy.base.errors import ConfigError, FatalError
-from etcdpy.base.levels import V2, V3_ALARMS, V3_ENGINE
+from etcdpy.base.levels import LEVEL_V2, V3_ALARMS, V3_ENGINE
 from etcdpy.cli.etcdctl.commands.storage.data_dir import copy_store
 from etcdpy.store.directory.datadir import DataDir, DataDirInUseError
 from etcdpy.store.directory.layout import has_store
@@ -86,7 +86,7 @@ def test_an_interrupted_creation_is_repeated() -> None:
         assert find_id(DATA, files=files.crash(0.0)) == store_id, fault
 
 
-@pytest.mark.parametrize(("is_alone", "version"), [(True, V3_ENGINE), (False, V2)])
+@pytest.mark.parametrize(("is_alone", "version"), [(True, V3_ENGINE), (False, LEVEL_V2)])
 def test_removing_the_member_folder_resets_the_member(
     path: Path, is_alone: bool, version: int
 ) -> None:
@@ -240,7 +240,7 @@ def test_the_format_never_exceeds_its_limit(path: Path) -> None:
         with pytest.raises(FatalError, match="level 5, above --max-feature-level=4"):
             data_dir.upgrade_format(V3_ENGINE)
         with pytest.raises(ConfigError, match="level 4, above --max-feature-level=1"):
-            data_dir.limit_format(V2)
+            data_dir.limit_format(LEVEL_V2)
     assert version_of(path) == V3_ALARMS
 
 

@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 
 from etcdpy.base.blocks import ChecksumChain
 from etcdpy.base.errors import ContentError, FatalError, NoSpaceError
-from etcdpy.base.levels import V2
+from etcdpy.base.levels import LEVEL_V2
 from etcdpy.base.machine import SnapshotRow
 from etcdpy.consensus.messages import ConfState, SnapshotMeta
 from etcdpy.store.snapshots import file_format as snapshot_file
@@ -76,14 +76,14 @@ def written(rows: list[SnapshotRow], first_meta: SnapshotMeta | None = None) -> 
 
 
 def level_of(first_meta: SnapshotMeta | None) -> int:
-    return LEVEL if first_meta is None else V2
+    return LEVEL if first_meta is None else LEVEL_V2
 
 
 def read(files: SimulatedFiles) -> list[SnapshotRow]:
     with SnapshotReader(files, PATH, STORE_ID) as reader:
         assert reader.meta == META
         assert reader.size_bytes == len(files.peek(PATH))
-        assert reader.level == (V2 if reader.version == 1 else LEVEL)
+        assert reader.level == (LEVEL_V2 if reader.version == 1 else LEVEL)
         return rows_in(reader)
 
 

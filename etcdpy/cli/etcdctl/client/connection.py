@@ -42,7 +42,7 @@ class SecurityConfig(NamedTuple):
         cert: str,
         key: str,
         cacert: str,
-        is_plain: bool,
+        is_cleartext: bool,
         skips_verification: bool,
         user: str,
         password: str,
@@ -53,7 +53,7 @@ class SecurityConfig(NamedTuple):
         Raises: ArgumentsError if a certificate file cannot be used.
         """
         context = None
-        has_tls = bool(cert or key or cacert or not is_plain)
+        has_tls = bool(cert or key or cacert or not is_cleartext)
         if has_tls or skips_verification:
             from etcdpy.cli.etcdctl.client.tls import make_tls_context
 

@@ -135,12 +135,12 @@ def _fetch_probe(
     path: str, text: str, tls: "ssl.SSLContext | None", *, has_tls: bool
 ) -> tuple[dict[str, str], bytes]:
     """Return the headers and the body of the response, which are empty if there is none."""
-    from etcdpy.cli.common.http1 import HttpError, Limits, Request, Server, send_request
+    from etcdpy.cli.common.http1 import HttpError, HttpRequest, Limits, Server, send_request
 
     limits = Limits(connect_s=_TIMEOUT_S, silence_s=_TIMEOUT_S, body_bytes_max=_READINESS_BYTES_MAX)
     try:
         server = Server.of(Endpoint.parse(text, has_tls=has_tls), tls)
-        response = send_request(server, Request("GET", path), limits)
+        response = send_request(server, HttpRequest("GET", path), limits)
     except (OSError, ValueError, HttpError):
         return {}, b""
     return response.headers, response.body

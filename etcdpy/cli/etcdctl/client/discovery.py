@@ -2,7 +2,7 @@
 
 import sys
 
-from etcdpy.base.libraries import exception, resolver
+from etcdpy.base.libraries import dns_exception, resolver
 
 _SERVICES = (("etcd-client-ssl", "https"), ("etcd-client", "http"))
 
@@ -14,7 +14,7 @@ def find(domain: str, name: str, *, allows_insecure: bool) -> list[str]:
         full = f"_{service}-{name}._tcp.{domain}" if name else f"_{service}._tcp.{domain}"
         try:
             found = resolver.resolve(full, "SRV")
-        except exception.DNSException:
+        except dns_exception.DNSException:
             continue
         for record in found:
             url = f"{scheme}://{record.target.to_text(omit_final_dot=True)}:{record.port}"

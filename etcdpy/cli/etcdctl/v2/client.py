@@ -69,7 +69,7 @@ class DeadlineExceededError(RequestError):
         super().__init__("context deadline exceeded")
 
 
-class Request(NamedTuple):
+class V2Request(NamedTuple):
     """An HTTP request. `target` is the escaped path and query."""
 
     method: str
@@ -109,14 +109,14 @@ class Client(V2Client):
 
     def sync(self) -> None:
         """Replace the endpoints with the members' client URLs. Raises: CtlError, RequestError."""
-        members = read_json(self.send(Request("GET", "/v2/members")).body)["members"]
+        members = read_json(self.send(V2Request("GET", "/v2/members")).body)["members"]
         found = [url for member in members for url in member["clientURLs"]]
         if not found:
             given = ",".join(self.endpoints)
             raise CtlError(_UNPUBLISHED.format(given), SERVER_FAILED)
         self.endpoints = sorted(found, key=lambda _: os.urandom(4))
 
-    def send(self, request: Request) -> Response:
+    def send(self, request: V2Request) -> Response:
         """Try the endpoints in turn and return the first response. Raises: RequestError."""
         if request.is_watch and len(self.endpoints) > 1:
             # A member sends the headers of a watch immediately, so first try with the header
@@ -137,27 +137,27 @@ class Client(V2Client):
         errors = [_error_of(failure) for failure in failures]
         raise _as_request_error(errors[0]) if request.is_once else UnavailableError(errors)
 
-    def send_to(self, endpoint: str, request: Request) -> Response:
+    def send_to(self, endpoint: str, request: V2Request) -> Response:
         """Send a request to one endpoint, following redirects. Raises: HttpError."""
         return self.request_at(endpoint, _to_http(request), self._limits(request))
 
-    def probe(self, request: Request, timeout_s: float) -> Response:
+    def probe(self, request: V2Request, timeout_s: float) -> Response:
         """Send a request to the first endpoint, without the v2 user. Raises: HttpError."""
         limits = Limits(deadline_s=time.monotonic() + timeout_s)
         server = self._locate(self.endpoints[0].rstrip("/"))
         return http1.send_request(server, _to_http(request), limits)
 
-    def _limits(self, request: Request) -> Limits:
+    def _limits(self, request: V2Request) -> Limits:
         head_s = None if request.is_watch else self._request_timeout_s or None
         return Limits(head_s=head_s, deadline_s=self.deadline_s)
 
 
-def _to_http(request: Request) -> http1.Request:
+def _to_http(request: V2Request) -> http1.HttpRequest:
     body = None if request.body is None else os.fsencode(request.body)
-    return http1.Request(request.method, request.target, body, request.media_type)
+    return http1.HttpRequest(request.method, request.target, body, request.media_type)
 
 
-def _print_curl_command(url: str, request: http1.Request) -> None:
+def _print_curl_command(url: str, request: http1.HttpRequest) -> None:
     data = "" if request.body is None else f" -d {go_quote(os.fsdecode(request.body))}"
     print(f"cURL Command: curl -X {request.method} {url}{data}", file=sys.stderr)
 

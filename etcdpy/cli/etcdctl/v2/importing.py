@@ -19,7 +19,7 @@ from typing import Any, Final, NamedTuple
 from etcdpy.base.go.os_errors import describe_error
 from etcdpy.cli.etcdctl.errors import ArgumentsError, CtlError
 from etcdpy.cli.etcdctl.parsing.edit_table import IMPORT_FLAGS
-from etcdpy.cli.etcdctl.v2.client import Client, Request
+from etcdpy.cli.etcdctl.v2.client import Client, V2Request
 from etcdpy.cli.etcdctl.v2.command_table import SNAPSHOT_FLAGS
 from etcdpy.cli.etcdctl.v2.invocation import Invocation
 from etcdpy.cli.etcdctl.v2.keys import encode_form, request_keys, target_of
@@ -93,7 +93,7 @@ def _write(shared: Client, keys: list[_Key], failed: Event) -> None:
             if not failed.is_set():
                 request_keys(
                     client,
-                    Request("PUT", target_of(key.name, {}), encode_form(key.value, key.ttl_s)),
+                    V2Request("PUT", target_of(key.name, {}), encode_form(key.value, key.ttl_s)),
                 )
     except Exception:
         failed.set()

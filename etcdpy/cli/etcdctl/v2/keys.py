@@ -12,7 +12,13 @@ from etcdpy.base.error_texts import KEY_NOT_FOUND
 from etcdpy.base.go.gojson.writer import dumps
 from etcdpy.cli.common.http1 import escape
 from etcdpy.cli.etcdctl.errors import ArgumentsError, CtlError
-from etcdpy.cli.etcdctl.v2.client import Client, KeyNotFoundError, Request, RequestError, read_json
+from etcdpy.cli.etcdctl.v2.client import (
+    Client,
+    KeyNotFoundError,
+    RequestError,
+    V2Request,
+    read_json,
+)
 from etcdpy.cli.etcdctl.v2.invocation import Invocation
 
 #: The punctuation that is not escaped in a URL path.
@@ -101,7 +107,9 @@ def remove_dir(invocation: Invocation) -> None:
 
 
 def _remove(invocation: Invocation, key: str, query: dict[str, str]) -> None:
-    result = request_keys(invocation.client, Request("DELETE", target_of(key, query), is_once=True))
+    result = request_keys(
+        invocation.client, V2Request("DELETE", target_of(key, query), is_once=True)
+    )
     if invocation.output != "simple" or not result["node"].get("dir"):
         _show(invocation, result)
 
@@ -140,7 +148,7 @@ def _read(invocation: Invocation, key: str, *, is_recursive: bool) -> Node:
         "sorted": str(invocation.options.is_on("sort")).lower(),
     }
     try:
-        return request_keys(invocation.client, Request("GET", target_of(key, query)))
+        return request_keys(invocation.client, V2Request("GET", target_of(key, query)))
     except KeyNotFoundError as error:
         error.detail = _find_v3_hint(invocation, key)
         raise
@@ -163,7 +171,7 @@ def _write(
     # A retry would duplicate the key, or fail on the key that the first attempt created.
     is_once = method == "POST" or query.get("prevExist") == "false"
     return request_keys(
-        invocation.client, Request(method, target_of(key, query), body, is_once=is_once)
+        invocation.client, V2Request(method, target_of(key, query), body, is_once=is_once)
     )
 
 
@@ -201,7 +209,7 @@ def target_of(key: str, query: dict[str, str], api: str = "/v2/keys") -> str:
 
 
 def request_keys(
-    client: Client, request: Request, parse: Callable[[bytes], Any] = read_json
+    client: Client, request: V2Request, parse: Callable[[bytes], Any] = read_json
 ) -> Node:
     """Send a keys API request and return its result with the etcd index. Raises: RequestError."""
     response = client.send(request)

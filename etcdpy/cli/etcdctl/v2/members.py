@@ -17,7 +17,7 @@ from etcdpy.base.go.os_errors import describe_error
 from etcdpy.base.go.urls import UrlError, parse_urls
 from etcdpy.cli.common.http1 import HttpError, escape
 from etcdpy.cli.etcdctl.errors import INTERRUPTED, CtlError
-from etcdpy.cli.etcdctl.v2.client import Client, Request, RequestError, read_json
+from etcdpy.cli.etcdctl.v2.client import Client, RequestError, V2Request, read_json
 from etcdpy.cli.etcdctl.v2.invocation import Invocation
 
 _JSON = "application/json"
@@ -36,7 +36,7 @@ def request_api(
     """
     body = None if value is None else dumps(value).decode("utf-8", "surrogateescape")
     try:
-        response = client.send(Request(method, f"/v2/{path}", body, _JSON))
+        response = client.send(V2Request(method, f"/v2/{path}", body, _JSON))
         if response.status // 100 == 2 or response.status == accepted_status:
             return (
                 read_json(response.body)
@@ -139,7 +139,7 @@ def health(invocation: Invocation) -> int:
         signal.signal(signal.SIGINT, lambda *_: os._exit(0))
     client = invocation.unsynced_client
     try:
-        members = read_json(client.send(Request("GET", "/v2/members")).body)["members"]
+        members = read_json(client.send(V2Request("GET", "/v2/members")).body)["members"]
     except RequestError:
         print("cluster may be unhealthy: failed to list members")
         raise
@@ -161,7 +161,7 @@ def _is_healthy(client: Client, member: Member) -> bool:
         return False
     for url in urls:
         try:
-            body = client.send_to(url, Request("GET", "/health")).body
+            body = client.send_to(url, V2Request("GET", "/health")).body
             found = json.loads(body)["health"]
         except (HttpError, ValueError, LookupError, TypeError) as error:
             reason = (

@@ -18,7 +18,7 @@ from etcdpy.cli.etcdctl.commands.edit.restore_report import Report, Skip
 from etcdpy.cli.etcdctl.commands.edit.restore_source import reading_source, source_of
 from etcdpy.cli.etcdctl.errors import ArgumentsError
 from etcdpy.cli.etcdctl.output.terminal import printable
-from etcdpy.cli.etcdctl.v2.client import Client, Request, RequestError
+from etcdpy.cli.etcdctl.v2.client import Client, RequestError, V2Request
 from etcdpy.cli.etcdctl.v2.invocation import Invocation
 from etcdpy.cli.etcdctl.v2.keys import Node, request_keys, target_of
 from etcdpy.cli.etcdctl.v2.tree_changes import CONFLICTS, NOT_A_DIRECTORY, NOT_FOUND
@@ -150,7 +150,7 @@ class _Restore:
 
         If its JSON may have lost bytes, `exact` is the stored value, or None if that is unknown.
         """
-        request = Request("GET", target_of(path, {"quorum": "true"}))
+        request = V2Request("GET", target_of(path, {"quorum": "true"}))
         try:
             node: Node = request_keys(self._client, request)["node"]
         except RequestError as error:

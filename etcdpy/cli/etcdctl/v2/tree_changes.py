@@ -16,7 +16,7 @@ from etcdpy.cli.etcdctl.commands.edit.changes import Change, ChangeCounts, Confl
 from etcdpy.cli.etcdctl.errors import CtlError
 from etcdpy.cli.etcdctl.output.progress import Progress
 from etcdpy.cli.etcdctl.output.terminal import printable
-from etcdpy.cli.etcdctl.v2.client import Client, Request, RequestError
+from etcdpy.cli.etcdctl.v2.client import Client, RequestError, V2Request
 from etcdpy.cli.etcdctl.v2.keys import Node, request_keys, target_of
 from etcdpy.cli.etcdctl.v2.values import find_exact_value, put_once
 from etcdpy.pb.messages.kv import KeyValue
@@ -80,7 +80,9 @@ def _find_node(client: Client, name: bytes) -> KeyValue | None:
 
 def _find(client: Client, name: bytes, query: dict[str, str]) -> Node | None:
     try:
-        return request_keys(client, Request("GET", target_of(os.fsdecode(name), query)), parse_json)
+        return request_keys(
+            client, V2Request("GET", target_of(os.fsdecode(name), query)), parse_json
+        )
     except RequestError as error:
         if not str(error).startswith(NOT_FOUND):
             raise
@@ -227,7 +229,7 @@ def _write(client: Client, change: Change) -> bool:
     try:
         if value is None:
             # A retry would mistake the first attempt for another client's change.
-            request_keys(client, Request("DELETE", target_of(key, query), is_once=True))
+            request_keys(client, V2Request("DELETE", target_of(key, query), is_once=True))
         else:
             put_once(client, key, None if is_directory(name) else value, ttl_s or 0, query)
     except RequestError as error:

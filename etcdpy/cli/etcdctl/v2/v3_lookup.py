@@ -8,7 +8,7 @@ from typing import Final
 from etcdpy.cli.common.http1 import HttpError
 from etcdpy.cli.common.v2_client import parse_json
 from etcdpy.cli.etcdctl.output.terminal import printable
-from etcdpy.cli.etcdctl.v2.client import Client, Request
+from etcdpy.cli.etcdctl.v2.client import Client, V2Request
 
 #: A hint is not worth a long wait.
 _TIMEOUT_S: Final = 0.5
@@ -37,7 +37,7 @@ def _has_keys(client: Client, start: bytes, end: bytes) -> bool:
     body = json.dumps(bounds | {"limit": 1, "keys_only": True, "serializable": True})
     try:
         response = client.probe(
-            Request("POST", "/v3/kv/range", body, "application/json"), _TIMEOUT_S
+            V2Request("POST", "/v3/kv/range", body, "application/json"), _TIMEOUT_S
         )
     except HttpError:
         return False  # the hint is optional

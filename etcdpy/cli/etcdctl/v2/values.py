@@ -10,7 +10,7 @@ from typing import Final
 from etcdpy.base.http_defaults import BODY_BYTES_MAX
 from etcdpy.cli.etcdctl.errors import CtlError
 from etcdpy.cli.etcdctl.output.terminal import printable
-from etcdpy.cli.etcdctl.v2.client import Client, Request, read_json
+from etcdpy.cli.etcdctl.v2.client import Client, V2Request, read_json
 from etcdpy.cli.etcdctl.v2.keys import encode_form, raise_if_error, request_keys, target_of
 
 _RAW: Final = "/v2/raw"
@@ -21,7 +21,7 @@ def find_exact_value(client: Client, key: str, modified_index: int) -> bytes | N
 
     Raises: RequestError.
     """
-    response = client.send(Request("GET", target_of(key, {"quorum": "true"}, _RAW)))
+    response = client.send(V2Request("GET", target_of(key, {"quorum": "true"}, _RAW)))
     is_same = response.headers.get("x-etcd-modified-index") == str(modified_index)
     return response.body if response.status == HTTPStatus.OK and is_same else None
 
@@ -37,10 +37,10 @@ def put_once(
     text = None if value is None else os.fsdecode(value)
     form = encode_form(text, ttl_s)
     if len(form) <= BODY_BYTES_MAX:  # a form takes up to three bytes for each of the value
-        request_keys(client, Request("PUT", target_of(key, query), form, is_once=True))
+        request_keys(client, V2Request("PUT", target_of(key, query), form, is_once=True))
         return
     target = target_of(key, query | {"ttl": str(ttl_s) if ttl_s > 0 else ""}, _RAW)
-    response = client.send(Request("PUT", target, text, "application/octet-stream", is_once=True))
+    response = client.send(V2Request("PUT", target, text, "application/octet-stream", is_once=True))
     if response.status in (HTTPStatus.OK, HTTPStatus.CREATED):
         return
     if response.body.startswith(b'{"errorCode"') and response.status != HTTPStatus.BAD_REQUEST:

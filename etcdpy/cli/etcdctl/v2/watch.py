@@ -11,7 +11,7 @@ from collections.abc import Iterator
 
 from etcdpy.base.go.os_errors import reason_of
 from etcdpy.cli.etcdctl.errors import ArgumentsError, CtlError
-from etcdpy.cli.etcdctl.v2.client import Request
+from etcdpy.cli.etcdctl.v2.client import V2Request
 from etcdpy.cli.etcdctl.v2.invocation import Invocation
 from etcdpy.cli.etcdctl.v2.keys import Node, key_of, request_keys, show, target_of
 
@@ -68,6 +68,6 @@ def _changes(invocation: Invocation, key: str) -> Iterator[Node]:
     is_recursive = str(invocation.options.is_on("recursive")).lower()
     while True:
         query = {"recursive": is_recursive, "wait": "true", "waitIndex": str(index)}
-        event = request_keys(client, Request("GET", target_of(key, query), is_watch=True))
+        event = request_keys(client, V2Request("GET", target_of(key, query), is_watch=True))
         index = event["node"]["modifiedIndex"] + 1
         yield event

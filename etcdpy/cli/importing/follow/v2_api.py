@@ -5,7 +5,7 @@ from typing import Any, Final, NamedTuple
 from urllib.parse import quote
 
 from etcdpy.cli.common import http1
-from etcdpy.cli.common.http1 import HttpError, Limits, Request, Server
+from etcdpy.cli.common.http1 import HttpError, HttpRequest, Limits, Server
 from etcdpy.cli.common.v2_client import AllFailedError, Failure, V2Client, parse_json
 from etcdpy.cli.importing.errors import SourceError
 from etcdpy.cli.importing.follow.access import Access
@@ -47,7 +47,7 @@ class V2Api:
 
     def find_servers(self) -> bool:
         """Keep the members that serve the v2 API, and return whether there are any."""
-        serving, failures, request = [], [], Request("GET", _ENABLE_PATH)
+        serving, failures, request = [], [], HttpRequest("GET", _ENABLE_PATH)
         for endpoint in self._client.endpoints:
             try:
                 status = self._client.request_at(endpoint, request, _LIMITS).status
@@ -93,7 +93,7 @@ class V2Api:
 
     def find_event(self, index: int) -> dict[str, Any] | None:
         """Return the event at an index, or None if watches do not report it, as for a refresh."""
-        request = Request("GET", f"/v2/keys/?wait=true&recursive=true&waitIndex={index}")
+        request = HttpRequest("GET", f"/v2/keys/?wait=true&recursive=true&waitIndex={index}")
         endpoint = self._client.endpoints[0]
         try:
             response = _decode(self._client.request_at(endpoint, request, _HISTORY_LIMITS))
@@ -131,7 +131,7 @@ class V2Api:
 
     def _get(self, target: str) -> Response:
         try:
-            return _decode(self._client.request(Request("GET", target), _LIMITS))
+            return _decode(self._client.request(HttpRequest("GET", target), _LIMITS))
         except AllFailedError as error:
             reason = _explain(error.failures[-1])
             raise SourceError(f"the source's v2 API does not respond: {reason}") from None

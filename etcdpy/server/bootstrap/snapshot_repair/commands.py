@@ -23,7 +23,7 @@ from etcdpy.mvcc.encoded_kv import (
 from etcdpy.mvcc.lease.requests import LeaseGrant, LeaseRevoke
 from etcdpy.mvcc.store import Store
 from etcdpy.mvcc.work_budget import WorkBudget
-from etcdpy.pb.base import Request
+from etcdpy.pb.base import V3Request
 from etcdpy.pb.errors import V3Error
 from etcdpy.pb.requests import DeleteRangeRequest, PutRequest, RangeRequest
 from etcdpy.pb.txn import TxnRequest
@@ -34,8 +34,8 @@ _ALL_KEYS = 1 << 62
 class Write(NamedTuple):
     """A command that may have changed keys."""
 
-    request: Request
-    operations: list[Request]  # from all branches of a transaction
+    request: V3Request
+    operations: list[V3Request]  # from all branches of a transaction
     is_permitted: bool  # permissions and alarms are known to have allowed the command
     has_lease: Mapping[int, bool | None]  # whether each of its leases existed; None if unknown
 
@@ -110,7 +110,7 @@ def effect_of(write: Write, store: Store) -> Effect:
     return Effect(changes, is_certain or not changes)
 
 
-def _users_known_from(store: Store, requests: Sequence[Request]) -> int:
+def _users_known_from(store: Store, requests: Sequence[V3Request]) -> int:
     """Return the position after the last request that may have changed permissions.
 
     From that position on, the users and roles in `store` were in effect.
@@ -144,7 +144,7 @@ def _is_allowed(store: Store, command: Command) -> bool | None:
     return True
 
 
-def _passes(alarms: Alarms, request: Request) -> bool:
+def _passes(alarms: Alarms, request: V3Request) -> bool:
     try:
         alarms.check(request)
     except V3Error:
@@ -162,7 +162,7 @@ def _decide(store: Store, request: TxnRequest) -> TxnBranch:
             return branch
 
 
-def _all_operations(request: Request | None) -> Iterator[Request]:
+def _all_operations(request: V3Request | None) -> Iterator[V3Request]:
     if isinstance(request, TxnRequest):
         for operation in (*request.success, *request.failure):
             yield from _all_operations(operation)
@@ -170,7 +170,7 @@ def _all_operations(request: Request | None) -> Iterator[Request]:
         yield request
 
 
-def _chosen(branch: TxnBranch) -> Iterator[Request]:
+def _chosen(branch: TxnBranch) -> Iterator[V3Request]:
     """Yield the operations of the branches that were taken."""
     inner = iter(branch.nested)
     for operation in branch.operations:
@@ -194,7 +194,7 @@ def _encode_put(put: PutRequest, previous: bytes | None, revision: int) -> bytes
 
 
 def _deleted_by(
-    operation: Request, store: Store, changed: Mapping[bytes, bytes | None]
+    operation: V3Request, store: Store, changed: Mapping[bytes, bytes | None]
 ) -> list[bytes]:
     """Return the keys that an operation deletes. `changed` has its transaction's earlier
     changes.

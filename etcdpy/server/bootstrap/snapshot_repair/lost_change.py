@@ -16,7 +16,7 @@ from etcdpy.mvcc.encoded_kv import (
     key_of,
 )
 from etcdpy.mvcc.lease.requests import LeaseRevoke
-from etcdpy.pb.base import Request
+from etcdpy.pb.base import V3Request
 from etcdpy.pb.requests import DeleteRangeRequest, PutRequest
 from etcdpy.server.bootstrap.snapshot_repair.commands import Write, effect_of, writes_of
 from etcdpy.server.bootstrap.snapshot_repair.timeline import PREVIOUS_REVISIONS_MAX, Timeline
@@ -125,7 +125,7 @@ def _has_operations_for(write: Write, changes: Sequence[KeyValue]) -> bool:
     return all(any(_can_make(each, change) for each in write.operations) for change in changes)
 
 
-def _can_make(operation: Request, change: KeyValue) -> bool:
+def _can_make(operation: V3Request, change: KeyValue) -> bool:
     if not change.version:
         return isinstance(operation, LeaseRevoke) or (
             isinstance(operation, DeleteRangeRequest) and change.key in operation.interval

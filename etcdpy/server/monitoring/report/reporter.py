@@ -93,7 +93,7 @@ class Reporter:
         if limiter is None or not header or self._sources.authorizer.peek_user(header) is not None:
             return
         client = credentials.origin.account.client
-        if not limiter.admit(client):
+        if not limiter.take_token(client):
             self._usage.add_limited(client, None, is_write=False)
             is_due = asyncio.Event()
             limiter.reject_later(client, V2, is_due.set)

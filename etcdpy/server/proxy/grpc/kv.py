@@ -16,7 +16,7 @@ from etcdpy.http.grpc.methods import Method
 from etcdpy.http.http2.frames import INTERNAL_ERROR
 from etcdpy.http.overload.response_memory import Grant, ResponseMemory, TaskHolder
 from etcdpy.http.overload.stalls import find_call_stall
-from etcdpy.pb.base import Request
+from etcdpy.pb.base import V3Request
 from etcdpy.pb.interval import NO_END, KeyInterval
 from etcdpy.pb.requests import (
     DeleteRangeRequest,
@@ -195,7 +195,7 @@ class InvalidatingMethod(_CachingMethod):
 
     def __init__(
         self,
-        read: Callable[[bytes], Request],
+        read: Callable[[bytes], V3Request],
         cluster: Cluster,
         path: str,
         cache: RangeCache,
@@ -226,7 +226,7 @@ class Compact(_CachingMethod):
         call.reply(response)
 
 
-def _touched_by(request: Request | None) -> Iterable[KeyInterval]:
+def _touched_by(request: V3Request | None) -> Iterable[KeyInterval]:
     """Yield the key ranges that a request may change, for both branches of a transaction."""
     if isinstance(request, TxnRequest):
         for operation in request.success + request.failure:

@@ -16,7 +16,7 @@ from etcdpy.server.proxy.grpc.kv import kv_methods
 from etcdpy.server.proxy.grpc.leader_monitor import LeaderMonitor, MonitoredMethod
 from etcdpy.server.proxy.grpc.members import Cluster
 from etcdpy.server.proxy.grpc.shared_watches import SharedWatches
-from etcdpy.server.proxy.grpc.watch import Watch
+from etcdpy.server.proxy.grpc.watch import ProxyWatchMethod
 from etcdpy.server.v3.gateway.paths import METHODS
 
 _ETCD = "/etcdserverpb."
@@ -55,7 +55,7 @@ def methods_of(shared: ProxyState, registry: Registry | None) -> dict[bytes, Met
     monitor = LeaderMonitor(shared.cluster)
     own = kv_methods(shared.cluster, shared.cache, shared.watches.observe_revision)
     own[b"/etcdserverpb.KV/RangeStream"] = _NoRangeStream()
-    own[b"/etcdserverpb.Watch/Watch"] = MonitoredMethod(Watch(shared.watches), monitor)
+    own[b"/etcdserverpb.Watch/Watch"] = MonitoredMethod(ProxyWatchMethod(shared.watches), monitor)
     own[b"/etcdserverpb.Lease/LeaseKeepAlive"] = MonitoredMethod(
         KeepAlive(shared.keep_alives), monitor
     )

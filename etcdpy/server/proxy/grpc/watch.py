@@ -38,7 +38,7 @@ PROGRESS_ATTEMPTS_MAX: Final = 20
 _FORBIDDEN: Final = (Code.INVALID_ARGUMENT, Code.PERMISSION_DENIED, Code.UNAUTHENTICATED)
 
 
-class Watch(Method):
+class ProxyWatchMethod(Method):
     """The Watch method. Each call has its own `WatchStream`."""
 
     is_stream = True

@@ -25,7 +25,7 @@ class ClientWatch:
     _on_leave: Callable[["ClientWatch"], None]  # called if the client disconnects early
     _relay: Callable[[Exchange], None]  # forwards a request to a member
     is_stream: bool
-    is_plain: bool
+    may_skip_events: bool
     _heartbeat_s: int
     _heartbeat: Heartbeat | None = None
     is_paused: bool = False

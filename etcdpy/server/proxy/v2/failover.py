@@ -43,8 +43,9 @@ SLOW_REFRESH_S = 30.0
 FAST_REFRESH_S = 1.0
 #: The shortest refresh interval, so that a low setting cannot overload the members.
 REFRESH_S_MIN = 0.1
-#: A plain wait stays at a hanging member this much longer. Elsewhere it would miss a change.
-PLAIN_WAIT_S_MAX = 30.0
+#: A wait without an index stays at a hanging member this much longer. Elsewhere it would miss a
+#: change.
+UNRESUMABLE_WAIT_S_MAX = 30.0
 
 
 class NoResponseError(Exception):
@@ -195,7 +196,7 @@ class Members:
 
         loop = asyncio.get_running_loop()
         timer = loop.call_later(RESPONSE_TIMEOUT_S, on_silence)
-        last_timer = loop.call_later(RESPONSE_TIMEOUT_S + PLAIN_WAIT_S_MAX, give_up)
+        last_timer = loop.call_later(RESPONSE_TIMEOUT_S + UNRESUMABLE_WAIT_S_MAX, give_up)
         try:
             while self.director.has(url) and not self.upstream.is_closed:
                 try:

@@ -32,7 +32,7 @@ AUTH_INTERVAL_MIN_S = 0.01
 LINGER_S = 30.0
 #: Maximum number of concurrent fetches of past events. Further watches are forwarded individually.
 BACKFILLS_MAX = 16
-#: How often an interrupted watch is tried again while plain waits depend on it.
+#: How often an interrupted watch is tried again while waits without an index depend on it.
 RETRY_INTERVAL_S = 0.5
 #: How long that continues while no member responds. After that, another proxy may do better.
 RETRY_S_MAX = 30.0
@@ -215,8 +215,8 @@ class Group:
     ) -> AcceptedWatch:
         """Open a watch for a backfill, or else for the whole group.
 
-        While no member can serve it, plain waits are kept, because their clients would miss the
-        changes in between. Other clients are sent away.
+        While no member can serve it, waits without an index are kept, because their clients would
+        miss the changes in between. Other clients are sent away.
         Raises: NoResponseError, WatchRejectedError.
         """
         members, responded_s = self._members, self._members.now_s()
@@ -228,22 +228,24 @@ class Group:
                     if error.response.status != 500:
                         raise
                     responded_s = members.now_s()
-                if not self._send_away(backfill, error):
+                if not self._abort_if_resumable(backfill, error):
                     raise
                 if members.now_s() - responded_s > RETRY_S_MAX:
                     raise
             await asyncio.sleep(RETRY_INTERVAL_S)
 
-    def _send_away(
+    def _abort_if_resumable(
         self, backfill: "_Backfill | None", error: NoResponseError | WatchRejectedError
     ) -> bool:
-        """Keep only the plain waits of a backfill or of the group. Return whether there are any."""
+        """Keep only the waits without an index, and return whether there are any."""
         assert self._newest is not None
         histories = [self._newest] if backfill is None else []
         for one in tuple(self._backfills) if backfill is None else (backfill,):
             self._reject_all(one.take_waiting(), error)
             histories.append(one.history)
-        self._members.stats.shared_aborted_count += sum(one.send_away() for one in histories)
+        self._members.stats.shared_aborted_count += sum(
+            one.abort_if_resumable() for one in histories
+        )
         if backfill is None:
             self._accepted = None  # so that a new client is not served from the history alone
         return any(histories)

@@ -208,7 +208,10 @@ class Relay:
         is_open_ended = not (headers.is_framed(response) or is_bodiless)
         self._is_endless = self._is_watch and response.status == 200 and is_open_ended
         if self._is_endless and (plan := find_watch(exchange.head)) is not None:
-            self._has_heartbeat, connection.is_plain_wait = bool(plan.heartbeat_s), plan.is_plain
+            self._has_heartbeat, connection.may_skip_events = (
+                bool(plan.heartbeat_s),
+                plan.may_skip_events,
+            )
         exchange.write(headers.response_head(response, framing, exchange.date, exchange.cors))
         connection.deliver_to(self)
         if exchange.connection.is_writing_paused:  # writing the head may have filled the buffer

@@ -84,7 +84,7 @@ def waits_for_change(head: Head) -> bool:
     return head.method in ("GET", "HEAD") and _AFTER(head.target) is not None
 
 
-def find_watch(head: Head) -> plans.Watch | None:
+def find_watch(head: Head) -> plans.WatchPlan | None:
     """Parse a request as a watch, or return None if it is not a valid one."""
     path, raw_query = target.split(head.target, head.method)
     is_for_keys = (path + b"/").startswith(_KEYS)
@@ -94,4 +94,4 @@ def find_watch(head: Head) -> plans.Watch | None:
         plan = plans.parse(Request("GET", path, raw_query), 0)
     except EtcdError:
         return None
-    return plan if isinstance(plan, plans.Watch) else None
+    return plan if isinstance(plan, plans.WatchPlan) else None

@@ -41,7 +41,7 @@ class Watcher(Protocol):
 
     position: int
     is_stream: bool
-    is_plain: bool  # see `keys.Watch.is_plain`
+    may_skip_events: bool  # see `plans.WatchPlan.may_skip_events`
     is_paused: bool
     shared_watch: "SharedWatch | None"
 
@@ -136,9 +136,9 @@ class SharedWatch:
             watcher.abort()
         return len(watchers)
 
-    def send_away(self) -> int:
+    def abort_if_resumable(self) -> int:
         """Disconnect the watchers that can resume elsewhere, and return how many there were."""
-        leaving = [watcher for watcher in self._watchers if not watcher.is_plain]
+        leaving = [watcher for watcher in self._watchers if not watcher.may_skip_events]
         for watcher in leaving:
             self.leave(watcher)
             watcher.abort()
@@ -194,4 +194,4 @@ class SharedWatch:
 
 def _is_live(watcher: Watcher) -> bool:
     """Return whether past events must match a watcher by the rules for live ones."""
-    return watcher.is_stream or watcher.is_plain
+    return watcher.is_stream or watcher.may_skip_events

@@ -79,7 +79,7 @@ class UpstreamConnection(asyncio.Protocol):
         self._read_timer: asyncio.TimerHandle | None = None
         self.is_used = False  # the connection has carried a request before
         self.has_sent = False  # some bytes of the current request were sent
-        self.is_plain_wait = False  # its client would miss changes if it had to start again
+        self.may_skip_events = False  # its client would miss changes if it had to start again
         self.is_probe = False  # it waits for a hanging member to respond again
 
     # The request
@@ -105,7 +105,7 @@ class UpstreamConnection(asyncio.Protocol):
         self._head = self._loop.create_future()
         self._buffered, self._buffered_bytes, self._sink = [], 0, None
         self._is_keep_alive, self._is_over, self.has_sent = False, None, False
-        self.is_plain_wait = False
+        self.may_skip_events = False
 
     async def send(self, data: bytes) -> None:
         """Send part of the request, and wait until the write buffer has room for more.
@@ -313,7 +313,7 @@ class Upstream:
     def close_at(self, url: str, *, spares_waits: bool) -> None:
         """Close the connections to one member, which fails its requests. A probe stays open."""
         for connection in [one for one, at in self._open.items() if at == url and not one.is_probe]:
-            if not (spares_waits and connection.is_plain_wait):
+            if not (spares_waits and connection.may_skip_events):
                 connection.close()
 
     def close(self) -> None:

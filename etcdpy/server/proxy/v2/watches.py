@@ -59,7 +59,7 @@ class Watches:
             group.left,
             self._relay,
             plan.is_stream,
-            plan.is_plain,
+            plan.may_skip_events,
             plan.heartbeat_s,
         )
         exchange.responder = watch

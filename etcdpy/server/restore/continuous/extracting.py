@@ -32,7 +32,7 @@ from etcdpy.server.restore.continuous.choosing import Axis, Point, Route
 from etcdpy.server.restore.continuous.listing import open_archive, read_catalogs
 from etcdpy.server.restore.continuous.replaying import ReplayError, replay
 from etcdpy.server.restore.continuous.restoring import (
-    Request,
+    RestoreGoal,
     announce,
     find_route,
     rebuild,
@@ -237,7 +237,7 @@ def _open_state(
             catalogs = read_catalogs(archive, point)
             route = find_route(archive, catalogs, source.timeline, point)
             goal = str(point or "the newest state")
-            announce(f"Reading {goal}", catalogs, route, Request(point, source.timeline))
+            announce(f"Reading {goal}", catalogs, route, RestoreGoal(point, source.timeline))
             end = Point(Axis.INDEX, route.span.last_index)
             whole = route._replace(point=end) if source.span else route
             (catalog,) = [one for one in catalogs if one.timeline == route.timeline]

@@ -24,7 +24,7 @@ from etcdpy.mvcc import command as commands
 from etcdpy.mvcc import machine as keys_machine
 from etcdpy.mvcc.key_index import KeyIndex
 from etcdpy.mvcc.lease.requests import LeaseRevoke
-from etcdpy.pb.base import Request
+from etcdpy.pb.base import V3Request
 from etcdpy.pb.interval import KeyInterval
 from etcdpy.pb.requests import DeleteRangeRequest, PutRequest
 from etcdpy.pb.txn import TxnRequest
@@ -58,7 +58,7 @@ class Needs:
             with suppress(ValueError):  # the replay reports an unreadable entry
                 self._add(commands.decode(data[HEADER_BYTES:]).request)
 
-    def _add(self, request: Request | None) -> None:
+    def _add(self, request: V3Request | None) -> None:
         if isinstance(request, PutRequest):
             if request.lease:
                 self._leases.add(request.lease)
@@ -96,7 +96,7 @@ class Needs:
                     steps[bisect_right(bounds, one.high)] -= 1
         self._is_whole = [depth > 0 for depth in accumulate(steps)]
 
-    def admit(self, key: bytes, lease: int, live: KeyIndex) -> bool:
+    def must_keep(self, key: bytes, lease: int, live: KeyIndex) -> bool:
         """Return whether `live` must hold a key that exists. If so, the caller must keep it."""
         cell, (byte, bit) = bisect_right(self._bounds, key), divmod(crc32(key) & _HASH_MASK, 8)
         if self._is_whole[cell] or self._marks[byte] >> bit & 1 or lease in self._leases:

@@ -31,7 +31,7 @@ from etcdpy.store.engine.directory import VersionDirectory
 from etcdpy.tree.timeline import find_lineage
 
 
-class Request(NamedTuple):
+class RestoreGoal(NamedTuple):
     """What to restore. The defaults select the newest state, and derive the new revision."""
 
     point: Point | None = None
@@ -53,7 +53,7 @@ class Restored(NamedTuple):
         return f"{flags_for(self.timeline, self.moment)} --new-revision {self.new_revision}"
 
 
-def restore_member(member: NewMember, archive: Archive, request: Request) -> Restored:
+def restore_member(member: NewMember, archive: Archive, request: RestoreGoal) -> Restored:
     """Restore a backup, and let the member start.
 
     Raises: ConfigError if the request does not fit the backup; FatalError if the backup is damaged,
@@ -71,7 +71,7 @@ def restore_member(member: NewMember, archive: Archive, request: Request) -> Res
     return restored
 
 
-def rehearse(archive: Archive, request: Request) -> Restored:
+def rehearse(archive: Archive, request: RestoreGoal) -> Restored:
     """Download and replay what a restore needs, in a temporary directory.
 
     Raises: the errors of `restore_member`.
@@ -89,7 +89,9 @@ def temporary_versions() -> Iterator[VersionDirectory]:
         yield versions
 
 
-def _load(archive: Archive, request: Request, versions: VersionDirectory) -> tuple[State, Restored]:
+def _load(
+    archive: Archive, request: RestoreGoal, versions: VersionDirectory
+) -> tuple[State, Restored]:
     """Return the requested state, whose version files are in `versions`, and its description."""
     catalogs = read_catalogs(archive, request.point)
     route = find_route(archive, catalogs, request.timeline, request.point)
@@ -113,7 +115,7 @@ def find_route(
     return choose_route(archive.target.url, catalogs, timeline, point, exact)
 
 
-def announce(action: str, catalogs: list[Catalog], route: Route, request: Request) -> None:
+def announce(action: str, catalogs: list[Catalog], route: Route, request: RestoreGoal) -> None:
     """Print which timeline was chosen, and the reasons to doubt the choice."""
     if not request.timeline:
         for catalog in catalogs:

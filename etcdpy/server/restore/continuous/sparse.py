@@ -108,7 +108,7 @@ class SparseReplayer(Replayer):
                 self.on_version(command, version)
             # A later operation of the same transaction may have deleted the key again.
             exists = number and store.live.find(key) is not None
-            if exists and not self._needs.admit(key, lease, store.live):
+            if exists and not self._needs.must_keep(key, lease, store.live):
                 store.live.remove(key)
         if len(store.tombstones) > _TOMBSTONES_MAX:
             store.tombstones = KeyIndex()
@@ -181,7 +181,7 @@ class _SparseRestorer:
                 key, _, number, lease = read_key_metadata(version)
                 if number:
                     live_count += 1
-                    if self._needs.admit(key, lease, builder.live):
+                    if self._needs.must_keep(key, lease, builder.live):
                         builder.add_base(version, 0)
             progress.advance(live_count - progress.done)
         if live_count != totals.live_keys:

@@ -4,7 +4,7 @@ Source: spec/v2/config.md section 2.
 """
 
 from etcdpy.base.errors import ConfigError
-from etcdpy.base.levels import LATEST, LEVELS, V2
+from etcdpy.base.levels import LATEST, LEVEL_V2, LEVELS
 from etcdpy.server.settings.definitions import CLUSTERING, MEMBERS, URLS, Setting, choice
 from etcdpy.server.settings.flags.member import DEFAULT_CLIENT_URL, DEFAULT_NAME, DEFAULT_PEER_URL
 
@@ -83,13 +83,13 @@ class ClusteringSettings:
         "Highest feature level that this member announces. The cluster stays at the lowest level"
         " that a member announces, so the previous release's level postpones an upgrade of the data"
         " format and keeps a downgrade possible. A cluster's level cannot be lowered.",
-        allowed=f"from {V2} to {LATEST}",
+        allowed=f"from {LEVEL_V2} to {LATEST}",
     )
 
     def check_feature_level(self) -> None:
         """Reject a feature level that this release does not know. Raises: ConfigError."""
         if self.max_feature_level not in LEVELS:
             raise ConfigError(
-                f"--max-feature-level must be from {V2} to {LATEST}"
+                f"--max-feature-level must be from {LEVEL_V2} to {LATEST}"
                 f" (set to {self.max_feature_level})"
             )

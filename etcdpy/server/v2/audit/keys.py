@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from etcdpy.base import error_texts
 from etcdpy.base.errors import EtcdError
-from etcdpy.cluster.apply.applier import Outcome
+from etcdpy.cluster.apply.applier import ResultReceiver
 from etcdpy.http.exchange import Exchange
 from etcdpy.server.audit import fields, reasons
 from etcdpy.server.audit.log import AuditLog
@@ -55,7 +55,7 @@ class KeysAudit:
         self.log = log
         self._find_user = find_user
 
-    def wrap(self, exchange: Exchange, command: Command, outcome: Outcome) -> Outcome:
+    def wrap(self, exchange: Exchange, command: Command, outcome: ResultReceiver) -> ResultReceiver:
         """Return an outcome that records the result of a write and passes it on."""
         start = fields.client(exchange.connection.origin)
         # Look the user up now, because it may be deleted before the write is applied.
@@ -117,7 +117,12 @@ class _AuditedWrite:
     __slots__ = ("_audit", "_command", "_exchange", "_outcome", "_start")
 
     def __init__(
-        self, audit: KeysAudit, exchange: Exchange, start: bytes, command: Command, outcome: Outcome
+        self,
+        audit: KeysAudit,
+        exchange: Exchange,
+        start: bytes,
+        command: Command,
+        outcome: ResultReceiver,
     ) -> None:
         self._audit = audit
         self._exchange = exchange

@@ -14,7 +14,7 @@ from etcdpy.mvcc.alarms import AlarmRequest
 from etcdpy.mvcc.auth.requests import Action, UserRequest
 from etcdpy.mvcc.auth.users import Users
 from etcdpy.mvcc.lease.requests import LeaseGrant
-from etcdpy.pb.base import Request
+from etcdpy.pb.base import V3Request
 from etcdpy.pb.generated import election_pb2, lock_pb2, rpc_pb2
 from etcdpy.pb.messages.api_status import ResizeRequest
 from etcdpy.pb.requests import (
@@ -57,7 +57,7 @@ class Operation(NamedTuple):
     describe: Describe = _nothing
 
 
-def _decoded(read: Callable[[bytes], Request], message: bytes, users: Users) -> bytes:
+def _decoded(read: Callable[[bytes], V3Request], message: bytes, users: Users) -> bytes:
     return describe_attempt(read(message), users, is_rejected=True)
 
 
@@ -65,12 +65,12 @@ def _txn(message: bytes, users: Users) -> bytes:
     return _decoded(read_txn, message, users) if len(message) <= TXN_BYTES_MAX else b""
 
 
-def _read_watch(message: bytes) -> Request:
+def _read_watch(message: bytes) -> V3Request:
     request = parse(rpc_pb2.WatchRequest, message).create_request
     return RangeRequest(request.key, request.range_end)
 
 
-def _read_grant(message: bytes) -> Request:
+def _read_grant(message: bytes) -> V3Request:
     request = parse(rpc_pb2.LeaseGrantRequest, message)
     return LeaseGrant(request.ID, request.TTL)
 

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from etcdpy.base.errors import EtcdError
-from etcdpy.cluster.apply.applier import Outcome
+from etcdpy.cluster.apply.applier import ResultReceiver
 from etcdpy.http.grpc.calls import Call
 from etcdpy.mvcc.auth.requests import Action, UserRequest
 from etcdpy.mvcc.command import ALARM, COMPACT, LEASE_CHECKPOINT, USERS, Command
@@ -39,7 +39,7 @@ class ProposalAudit:
         self._operations: dict[bytes, bytes] = {}  # by the path of a method that is served
         self._find_user = find_user
 
-    def wrap(self, command: Command, waiter: Outcome) -> "AuditedProposal | None":
+    def wrap(self, command: Command, waiter: ResultReceiver) -> "AuditedProposal | None":
         """Return the outcome to propose `command` with, or None if it gets no line here."""
         request = command.request
         if command.kind == LEASE_CHECKPOINT:  # bookkeeping that changes nothing for clients
@@ -115,7 +115,7 @@ class AuditedProposal:
         self,
         audit: ProposalAudit,
         command: Command,
-        waiter: Outcome,
+        waiter: ResultReceiver,
         call: Call | None,
         start: bytes,
     ) -> None:

@@ -10,7 +10,7 @@ from etcdpy.mvcc.auth.requests import Action, UserRequest
 from etcdpy.mvcc.auth.users import Users
 from etcdpy.mvcc.lease.requests import LeaseGrant, LeaseRevoke
 from etcdpy.mvcc.results import DeleteResult, Result, RevokeResult, TxnResult
-from etcdpy.pb.base import KeyRangeRequest, Request
+from etcdpy.pb.base import KeyRangeRequest, V3Request
 from etcdpy.pb.requests import CompactionRequest, DeleteRangeRequest, PutRequest
 from etcdpy.pb.txn import Compare, TxnRequest
 from etcdpy.server.audit import fields
@@ -18,7 +18,7 @@ from etcdpy.server.audit import fields
 _PERMISSIONS: Final = {0: b"read", 1: b"write", 2: b"readwrite"}
 
 
-def describe_applied(request: Request, result: Result) -> bytes:
+def describe_applied(request: V3Request, result: Result) -> bytes:
     """Return what a request has changed. For a transaction, that is the branch that ran."""
     if isinstance(request, PutRequest):
         return fields.one_key(b"put", request.key, _lease_of(request))
@@ -35,7 +35,7 @@ def describe_applied(request: Request, result: Result) -> bytes:
     return _describe_other(request)
 
 
-def describe_attempt(request: Request, users: Users, *, is_rejected: bool) -> bytes:
+def describe_attempt(request: V3Request, users: Users, *, is_rejected: bool) -> bytes:
     """Return what a request asked for, if it was rejected or its outcome is unknown."""
     if isinstance(request, UserRequest):
         # The name of a user that does not exist may be a password typed in the wrong place.
@@ -44,24 +44,24 @@ def describe_attempt(request: Request, users: Users, *, is_rejected: bool) -> by
         return _describe_auth(request, request.user if is_shown else b"")
     if not isinstance(request, PutRequest | KeyRangeRequest | TxnRequest):
         return _describe_other(request)
-    parts: list[Request] = []
+    parts: list[V3Request] = []
     _collect_parts(request, parts)
     bytes_max = fields.REJECTED_KEYS_BYTES_MAX if is_rejected else fields.KEYS_BYTES_MAX
     return fields.keys(parts, _attempted_entry, bytes_max)
 
 
 def _describe_branch(request: TxnRequest, result: TxnResult) -> bytes:
-    writes: list[tuple[Request, Result]] = []
+    writes: list[tuple[V3Request, Result]] = []
     _collect_writes(request, result, writes)
     branch = b',"branch":"success"' if result.succeeded else b',"branch":"failure"'
     return branch + fields.keys(writes, _applied_entry)
 
 
-def _applied_entry(write: tuple[Request, Result]) -> bytes:
+def _applied_entry(write: tuple[V3Request, Result]) -> bytes:
     return _entry(write[0], write[1])
 
 
-def _attempted_entry(request: Request) -> bytes:
+def _attempted_entry(request: V3Request) -> bytes:
     return _entry(request, None)
 
 
@@ -70,7 +70,7 @@ def _deleted_entry(key: bytes) -> bytes:
 
 
 def _collect_writes(
-    request: TxnRequest, result: TxnResult, writes: list[tuple[Request, Result]]
+    request: TxnRequest, result: TxnResult, writes: list[tuple[V3Request, Result]]
 ) -> None:
     branch = request.success if result.succeeded else request.failure
     for position, response in enumerate(result.responses):
@@ -82,7 +82,7 @@ def _collect_writes(
             _collect_writes(one, response, writes)
 
 
-def _collect_parts(request: Request | None, parts: list[Request]) -> None:
+def _collect_parts(request: V3Request | None, parts: list[V3Request]) -> None:
     """Collect the operations of both branches, and then the comparisons."""
     if isinstance(request, TxnRequest):
         for one in request.success + request.failure:
@@ -92,7 +92,7 @@ def _collect_parts(request: Request | None, parts: list[Request]) -> None:
         parts.append(request)
 
 
-def _entry(request: Request, result: Result | None) -> bytes:
+def _entry(request: V3Request, result: Result | None) -> bytes:
     if isinstance(request, PutRequest):
         return fields.key_entry(b"put", request.key, _lease_of(request))
     assert isinstance(request, KeyRangeRequest)
@@ -120,7 +120,7 @@ def _describe_auth(request: UserRequest, user: bytes) -> bytes:
     return found + fields.one_key(b"grant", request.key, extra)
 
 
-def _describe_other(request: Request) -> bytes:
+def _describe_other(request: V3Request) -> bytes:
     if isinstance(request, LeaseGrant):
         return fields.hex_id(b"lease", request.id) + b',"ttl":%d' % request.ttl_s
     if isinstance(request, LeaseRevoke):

@@ -65,9 +65,9 @@ def auth_methods(context: ServiceContext) -> dict[bytes, Method]:
     return {b"/etcdserverpb.Auth/" + name.encode(): each for name, each in methods.items()}
 
 
-def _admit(context: ServiceContext, call: Call) -> None:
+def _check_available(context: ServiceContext, call: Call) -> None:
     """Raise RpcError if the member or the cluster cannot serve Auth calls yet."""
-    context.admit(call)
+    context.check_available(call)
     if not context.backend.supports_v3_users:
         raise RpcError(Code.UNAVAILABLE, NOT_CAPABLE)
 
@@ -89,7 +89,7 @@ class Change(Unary):
     def handle_request(self, call: Call, message: bytes) -> None:
         """Parse the request and propose the change."""
         request = self._make(parse(getattr(rpc_pb2, self._kind), message))
-        _admit(self._context, call)
+        _check_available(self._context, call)
         self._context.propose(call, Command(USERS, request))
 
 
@@ -103,7 +103,7 @@ class PasswordChange(Change):
             # A plain password takes precedence over a hash in the same request.
             parsed.ClearField("hashedPassword")
         request, context = self._make(parsed), self._context
-        _admit(context, call)
+        _check_available(context, call)
         if request.has_no_password or (request.action == Action.SET_PASSWORD and not password):
             context.propose(call, Command(USERS, request))
             return
@@ -202,7 +202,7 @@ class Query(Unary):
     def handle_request(self, call: Call, message: bytes) -> None:
         """Parse the request and respond after a read index."""
         parsed, context = parse(getattr(rpc_pb2, self._kind), message), self._context
-        _admit(context, call)
+        _check_available(context, call)
         context.after_read_index(call, partial(self._respond, call, parsed))
 
     def _respond(self, call: Call, parsed: Any) -> None:
@@ -287,7 +287,7 @@ class Authenticate(Unary):
     def handle_request(self, call: Call, message: bytes) -> None:
         """Handle an AuthenticateRequest."""
         request, password = parse_with_password(rpc_pb2.AuthenticateRequest, message)
-        _admit(self._context, call)
+        _check_available(self._context, call)
         name = request.name.encode()
         self._context.after_read_index(call, partial(self._check, call, name, password))
 

@@ -141,7 +141,7 @@ class UnaryRequest:
         if not self._claim.hold(self._arrived_bytes):
             self.on_stall()
 
-    async def admit(self) -> None:
+    async def wait_for_memory(self) -> None:
         """Wait until the complete request may be parsed and forwarded."""
         while self._claim is not None and not self._claim.serve():
             self._resumed.clear()
@@ -268,7 +268,7 @@ class WebSocketClient(asyncio.Protocol):
             self._has_input.clear()
             await self._has_input.wait()
         if self._request is not None and self._text:
-            await self._request.admit()
+            await self._request.wait_for_memory()
         text, self._text = self._text, b""
         self._socket.resume_reading()
         return text or None

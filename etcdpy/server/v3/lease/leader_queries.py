@@ -23,7 +23,7 @@ from etcdpy.base.balances import check_balance
 from etcdpy.base.error_texts import RAFT_INTERNAL, TIMED_OUT
 from etcdpy.base.errors import EtcdError, PeerError
 from etcdpy.base.loop_protocol import Loop, Timer
-from etcdpy.cluster.apply.applier import Outcome
+from etcdpy.cluster.apply.applier import ResultReceiver
 from etcdpy.server.v3.backend import Backend
 from etcdpy.server.v3.errors import NO_LEADER
 from etcdpy.server.v3.lease.lessor import Lessor, Reply, TimeLeft
@@ -55,7 +55,7 @@ class _LaterRenewals:
     __slots__ = ("waiters",)
 
     def __init__(self) -> None:
-        self.waiters: list[Outcome] = []
+        self.waiters: list[ResultReceiver] = []
 
     def done(self) -> bool:
         """Return whether all of their calls have ended."""
@@ -81,7 +81,9 @@ class _Query:
 
     __slots__ = ("deadline_s", "kind", "later", "lease_id", "resend_s", "term", "waiter")
 
-    def __init__(self, kind: Kind, lease_id: int, waiter: Outcome, deadline_s: float) -> None:
+    def __init__(
+        self, kind: Kind, lease_id: int, waiter: ResultReceiver, deadline_s: float
+    ) -> None:
         self.kind = kind
         self.lease_id = lease_id
         self.waiter = waiter
@@ -103,7 +105,7 @@ class LeaderQueries:
         self._backend = backend
         self._lessor = lessor
         self._loop = loop
-        self._renewals: list[tuple[int, Outcome]] = []  # from this loop iteration
+        self._renewals: list[tuple[int, ResultReceiver]] = []  # from this loop iteration
         self._handlers = {
             Kind.RENEW: lessor.renew,
             Kind.TIME_TO_LIVE: lessor.time_to_live,
@@ -118,7 +120,7 @@ class LeaderQueries:
         for kind in Kind:  # a message begins with the kind of its first record
             backend.register_service(bytes([kind]), self._on_message)
 
-    def renew(self, lease_id: int, waiter: Outcome) -> None:
+    def renew(self, lease_id: int, waiter: ResultReceiver) -> None:
         """Renew a lease. On the leader, all renewals of a loop iteration share a confirmation."""
         if not self._renewals:
             if self._backend.raft.newest_leader[1] != self._backend.member_id:
@@ -132,7 +134,7 @@ class LeaderQueries:
         self._confirm(partial(self._extend_all, renewals, self._loop.time()))
 
     def _extend_all(
-        self, renewals: list[tuple[int, Outcome]], arrived_s: float, is_confirmed: bool
+        self, renewals: list[tuple[int, ResultReceiver]], arrived_s: float, is_confirmed: bool
     ) -> None:
         """Complete the renewals that need no further wait, and turn the rest into queries."""
         is_leader, now_s = is_confirmed and self._lessor.sync_term(), self._loop.time()
@@ -144,11 +146,11 @@ class LeaderQueries:
             elif not waiter.done():
                 waiter.set_result(left)
 
-    def time_to_live(self, lease_id: int, waiter: Outcome) -> None:
+    def time_to_live(self, lease_id: int, waiter: ResultReceiver) -> None:
         """Pass the remaining TTL of a lease to `waiter`."""
         self._begin(Kind.TIME_TO_LIVE, lease_id, waiter)
 
-    def check_learner(self, member_id: int, waiter: Outcome) -> None:
+    def check_learner(self, member_id: int, waiter: ResultReceiver) -> None:
         """Ask the leader whether a learner has caught up. The result's `left_s` is 1 if so."""
         self._begin(Kind.CAUGHT_UP, member_id - (member_id >> 63 << 64), waiter)
 
@@ -156,7 +158,7 @@ class LeaderQueries:
         is_caught_up = self._backend.is_caught_up(member_id % (1 << 64))
         reply(TimeLeft(int(is_caught_up), 0))
 
-    def _forward(self, lease_id: int, waiter: Outcome) -> None:
+    def _forward(self, lease_id: int, waiter: ResultReceiver) -> None:
         """Send a renewal to the leader. While one is in flight, later ones share the next query.
 
         Go's client repeats unanswered renewals twice a second. They cannot share the query in
@@ -178,7 +180,9 @@ class LeaderQueries:
             if query.later is not None and not query.later.done():
                 self.renew(query.lease_id, query.later)
 
-    def _begin(self, kind: Kind, lease_id: int, waiter: Outcome, waited_s: float = 0.0) -> _Query:
+    def _begin(
+        self, kind: Kind, lease_id: int, waiter: ResultReceiver, waited_s: float = 0.0
+    ) -> _Query:
         deadline_s = self._loop.time() + self._backend.times.request_s - waited_s
         self._last_number += 1
         query = _Query(kind, lease_id, waiter, deadline_s)

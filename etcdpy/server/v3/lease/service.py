@@ -92,7 +92,7 @@ class Grant(Unary):
     def handle_request(self, call: Call, message: bytes) -> None:
         """Handle a LeaseGrantRequest."""
         request, context = parse(rpc_pb2.LeaseGrantRequest, message), self._context
-        context.admit(call)
+        context.check_available(call)
         context.check_user(call)
         if request.TTL > TTL_MAX_S:
             raise V3Error(LEASE_TTL_TOO_LARGE)
@@ -132,7 +132,7 @@ class Revoke(Unary):
     def handle_request(self, call: Call, message: bytes) -> None:
         """Handle a LeaseRevokeRequest."""
         request = parse(rpc_pb2.LeaseRevokeRequest, message)
-        self._context.admit(call)
+        self._context.check_available(call)
         self._context.check_user(call)  # key permissions are checked at apply time
         command = Command(LEASE_REVOKE, LeaseRevoke(request.ID))
         self._context.propose_for(DeletingProposal(self._context, call, command), command)
@@ -150,7 +150,7 @@ class KeepAlive(StreamMethod):
 
     def open(self, call: Call) -> None:
         """Accept a stream, before its first request. Raises: RpcError."""
-        self._context.admit(call)
+        self._context.check_available(call)
         self._leader_monitor.renewals.add(call)
         if call.head.requires_leader:
             self._leader_monitor.add(call, partial(call.fail, Code.UNAVAILABLE, NO_LEADER))
@@ -327,7 +327,7 @@ class TimeToLive(Unary):
     def handle_request(self, call: Call, message: bytes) -> None:
         """Handle a LeaseTimeToLiveRequest."""
         request = parse(rpc_pb2.LeaseTimeToLiveRequest, message)
-        self._context.admit(call)
+        self._context.check_available(call)
         self._context.check_user(call)
         self._queries.time_to_live(request.ID, _TimeToLiveWaiter(self._context, call, request))
 
@@ -387,7 +387,7 @@ class Leases(Unary):
     def handle_request(self, call: Call, message: bytes) -> None:
         """Handle a LeaseLeasesRequest."""
         parse(rpc_pb2.LeaseLeasesRequest, message)
-        self._context.admit(call)
+        self._context.check_available(call)
         bearer = _find_restricted_user(self._context, call)
         permissions = None if bearer is None else self._context.users.permissions_of(*bearer)
         self._context.scheduler.add(ResponseJob(call, self._encode(permissions)))

@@ -33,7 +33,7 @@ class Downgrade(Unary):
     def handle_request(self, call: Call, message: bytes) -> None:
         """Handle a DowngradeRequest."""
         request = parse(rpc_pb2.DowngradeRequest, message)
-        self._context.admit(call)
+        self._context.check_available(call)
         self._context.as_root(call, partial(self._begin, call, request))
 
     def _begin(self, call: Call, request: rpc_pb2.DowngradeRequest) -> None:

@@ -38,7 +38,7 @@ class HashKV(Unary):
     def handle_request(self, call: Call, message: bytes) -> None:
         """Handle a HashKVRequest."""
         request, context = parse(rpc_pb2.HashKVRequest, message), self._context
-        context.admit(call)
+        context.check_available(call)
         durations = context.kv_machine.metrics.history_hashes
         hashing = _HashJob(call, _hash_keys(context, call, request.revision), durations)
         as_admin(context, call, partial(context.scheduler.add, hashing))
@@ -50,7 +50,7 @@ class Hash(Unary):
     def handle_request(self, call: Call, message: bytes) -> None:
         """Handle a HashRequest."""
         parse(rpc_pb2.HashRequest, message)
-        self._context.admit(call)
+        self._context.check_available(call)
         durations = self._context.kv_machine.metrics.hashes
         hashing = _HashJob(call, _hash_all(self._context, call), durations)
         as_admin(self._context, call, partial(self._context.scheduler.add, hashing))

@@ -53,7 +53,7 @@ class Status(Unary):
         """Handle a StatusRequest."""
         parse(rpc_pb2.StatusRequest, message)
         context = self._context
-        context.admit(call, is_for_learners=True)
+        context.check_available(call, is_for_learners=True)
         backend = context.backend
         raft, errors = backend.raft, [] if backend.raft.leader_id else [NO_LEADER]
         errors += map(format_alarm, backend.kv_machine.store.alarms.find())
@@ -83,7 +83,7 @@ class Alarm(Unary):
     def handle_request(self, call: Call, message: bytes) -> None:
         """Handle an AlarmRequest."""
         request, context = parse(rpc_pb2.AlarmRequest, message), self._context
-        context.admit(call)
+        context.check_available(call)
         if request.action == rpc_pb2.AlarmRequest.GET:
             context.check_user(call)
             context.after_read_index(call, partial(self._list, call, request.alarm))
@@ -139,7 +139,7 @@ class Defragment(Unary):
     def handle_request(self, call: Call, message: bytes) -> None:
         """Handle a DefragmentRequest, and respond once the size has fallen."""
         parse(rpc_pb2.DefragmentRequest, message)
-        self._context.admit(call)
+        self._context.check_available(call)
         as_admin(self._context, call, partial(self._begin, call))
 
     def _begin(self, call: Call) -> None:

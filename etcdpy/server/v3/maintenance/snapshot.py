@@ -81,7 +81,7 @@ class Snapshot(Method):
             parse(rpc_pb2.SnapshotRequest, message)
         except MalformedError as error:
             raise decode_error(error) from None
-        self._context.admit(call, is_for_learners=True)
+        self._context.check_available(call, is_for_learners=True)
         call.state = _SnapshotJob(self._context, call, self.v2)
         try:
             as_admin(self._context, call, call.state.start)

@@ -10,7 +10,7 @@ from time import monotonic
 from typing import Generic, TypeVar
 
 from etcdpy.base.balances import check_balance
-from etcdpy.base.fair_queue import Turns, Wait
+from etcdpy.base.fair_queue import FairQueue, Wait
 
 _T = TypeVar("_T")
 
@@ -43,7 +43,7 @@ class LaneQueue(Generic[_T]):
     def __init__(self) -> None:
         self._entries: dict[int, _Entry[_T]] = {}  # by number, oldest first
         self._last_number = 0
-        self._ready: Turns[_Entry[_T]] = Turns()
+        self._ready: FairQueue[_Entry[_T]] = FairQueue()
         self._current: _Entry[_T] | None = None  # ready, and not in `_ready`
         self._loads: dict[Hashable, int] = {}  # the sum of `lane_count` by connection
         self._total_load = 0

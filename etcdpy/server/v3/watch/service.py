@@ -42,7 +42,7 @@ DUPLICATE: Final = "mvcc: duplicate watch ID provided on the WatchStream"
 EMPTY_RANGE: Final = "mvcc: watcher range is empty"
 
 
-class Watch(StreamMethod):
+class WatchMethod(StreamMethod):
     """The Watch method. It creates a `WatchStream` for each call."""
 
     is_endless = True  # even after the client has half-closed the stream
@@ -63,7 +63,7 @@ class Watch(StreamMethod):
 
     def open(self, call: Call) -> None:
         """Accept a stream, before its first request. Raises: RpcError."""
-        self._context.admit(call)
+        self._context.check_available(call)
         if is_resumed(call.head):
             self._leader_monitor.watches.add(call)
         self._leader_monitor.add(call, partial(call.abort, Code.UNAVAILABLE, NO_LEADER))

@@ -8,7 +8,7 @@ import pytest
 from etcdpy.base.go.grpc_codes import Code
 from etcdpy.cli.etcdctl.errors import FAILED, NO_CONNECTION
 from etcdpy.cli.etcdctl.v2.client import Client as V2Client
-from etcdpy.cli.etcdctl.v2.client import Request
+from etcdpy.cli.etcdctl.v2.client import V2Request
 from etcdpy.http.http2 import frames
 from etcdpy.http.tls.contexts import ServerTls
 from etcdpy.http.tls.settings import TlsSettings
@@ -111,7 +111,7 @@ def test_a_v2_watch_skips_a_member_that_hangs():
     with silent_address() as silent, ScriptedMember(respond) as member:
         client = V2Client([f"http://{silent}", member.url], None, "", 0.2, is_verbose=False)
         client.begin(DEADLINE_S)
-        assert client.send(Request("GET", "/v2/keys/k?wait=true", is_watch=True)).body == event
+        assert client.send(V2Request("GET", "/v2/keys/k?wait=true", is_watch=True)).body == event
 
 
 @pytest.mark.parametrize("name", ["CA signed again", "extended usage any", "expired"])
@@ -119,7 +119,7 @@ def test_a_server_certificate_is_verified_by_gos_rules(name, tmp_path):
     case = kinds.cases(SERVER_AUTH)[name]
     pair, trusted = case.write(tmp_path), kinds.write_trusted(tmp_path / "ca.pem", {name: case})
     tls = ServerTls(TlsSettings(str(pair.cert), str(pair.key)), has_http2=True)
-    with Scripted(tls=tls, is_plain=False) as server:
+    with Scripted(tls=tls, accepts_cleartext=False) as server:
         code, error = ctl(
             f"https://{server.address}", f"--cacert={trusted}", "--dial-timeout=0", "get", "k"
         )

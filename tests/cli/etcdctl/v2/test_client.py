@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 import pytest
 
 from etcdpy.cli.etcdctl.errors import CtlError
-from etcdpy.cli.etcdctl.v2.client import Client, Request, RequestError, full_endpoint
+from etcdpy.cli.etcdctl.v2.client import Client, RequestError, V2Request, full_endpoint
 
 Servers = Callable[..., str]
 GOOD = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nyes\r\n2;x=y\r\n!!\r\n0\r\n\r\n"
@@ -54,21 +54,21 @@ def test_endpoints_are_tried_in_order_and_the_working_one_is_remembered(serve: S
     without_leader = serve(b"HTTP/1.1 503 Service Unavailable\r\nContent-Length: 0\r\n\r\n")
     good = serve(GOOD)
     client = client_of(serve(None), without_leader, serve(b""), good)
-    assert client.send(Request("GET", "/")).body == b"yes!!"
+    assert client.send(V2Request("GET", "/")).body == b"yes!!"
     assert client.endpoints[0] == good
 
 
 def test_a_redirect_is_followed(serve: Servers) -> None:
     place = serve(GOOD).encode()
     first = serve(b"HTTP/1.1 307 X\r\nContent-Length: 0\r\nLocation: %b/x\r\n\r\n" % place)
-    assert client_of(first).send(Request("GET", "/")).body == b"yes!!"
+    assert client_of(first).send(V2Request("GET", "/")).body == b"yes!!"
 
 
 def test_all_failures_are_named(serve: Servers) -> None:
     broken = serve(b"HTTP/1.1 502 Bad Gateway\r\nContent-Length: 0\r\n\r\n")
     silent = serve(None)
     with pytest.raises(RequestError) as found:
-        client_of(broken, silent).send(Request("GET", "/"))
+        client_of(broken, silent).send(V2Request("GET", "/"))
     assert found.value.detail == (
         f"error #0: client: etcd member {broken} returns server error [Bad Gateway]\n"
         f"error #1: client: endpoint {silent} exceeded header timeout\n"
@@ -77,7 +77,7 @@ def test_all_failures_are_named(serve: Servers) -> None:
 
 def test_a_non_idempotent_request_is_not_retried(serve: Servers) -> None:
     with pytest.raises(RequestError, match=r"^EOF$"):
-        client_of(serve(b""), serve(GOOD)).send(Request("PUT", "/", "", is_once=True))
+        client_of(serve(b""), serve(GOOD)).send(V2Request("PUT", "/", "", is_once=True))
 
 
 def test_an_endpoint_is_a_url_or_an_address_as_v3_prints_it() -> None:

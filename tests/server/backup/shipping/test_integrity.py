@@ -8,7 +8,7 @@ import pytest
 
 from etcdpy.server.backup.shipping.retention import Horizon
 from etcdpy.server.restore.continuous.choosing import Axis, Point
-from etcdpy.server.restore.continuous.restoring import Request
+from etcdpy.server.restore.continuous.restoring import RestoreGoal
 from tests.cli.verify.checking import verify
 from tests.harness.clock import write_offset
 from tests.harness.process import Kind, Launcher, Member, run_to_end, wait_until
@@ -165,7 +165,7 @@ def test_a_restore_to_a_time_ignores_a_wrong_clock(error_s: int, tmp_path: Path)
         source.write(10)
         source.ship(late_ms=1000 * late_s)
     for index in (5, 25, 35, 41):
-        assert restored_index(source, Request(Point(Axis.TIME, source.time_ms(index)))) == index
+        assert restored_index(source, RestoreGoal(Point(Axis.TIME, source.time_ms(index)))) == index
 
 
 def test_a_cluster_prunes_its_ancestor_but_not_another_cluster(

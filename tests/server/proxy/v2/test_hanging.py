@@ -82,7 +82,7 @@ def test_a_slow_write_is_not_aborted_while_its_member_responds(monkeypatch):
 @pytest.mark.parametrize("is_long", [False, True])
 def test_only_a_plain_wait_outlasts_a_hang_unless_that_is_long(monkeypatch, is_long):
     monkeypatch.setattr(failover, "RESPONSE_TIMEOUT_S", 0.5)  # the probe must connect by then
-    monkeypatch.setattr(failover, "PLAIN_WAIT_S_MAX", 0.1 if is_long else DEADLINE_S)
+    monkeypatch.setattr(failover, "UNRESUMABLE_WAIT_S_MAX", 0.1 if is_long else DEADLINE_S)
     runs = threading.Event()
 
     def pausing(connection):
@@ -120,7 +120,7 @@ def test_only_a_plain_wait_outlasts_a_hang_unless_that_is_long(monkeypatch, is_l
         assert is_long or plain.read_chunk() == b"{}\n"
 
 
-@pytest.mark.parametrize("timer_s", [0.0, failover.PLAIN_WAIT_S_MAX])
+@pytest.mark.parametrize("timer_s", [0.0, failover.UNRESUMABLE_WAIT_S_MAX])
 def test_a_probe_that_connects_just_as_a_timer_fires_keeps_its_member_last(monkeypatch, timer_s):
     urls, connections = ["http://a:1", "http://b:1"], []
 
@@ -144,7 +144,7 @@ def test_a_probe_that_connects_just_as_a_timer_fires_keeps_its_member_last(monke
         members = failover.Members(director, pool, ProxyStats(), 5.0)
         first, second = members.available()
         await members.send_with_failover(send)
-        await asyncio.sleep(2 * failover.PLAIN_WAIT_S_MAX)
+        await asyncio.sleep(2 * failover.UNRESUMABLE_WAIT_S_MAX)
         assert members.available() == [second, first]
         connections[0].data_received(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")
         await asyncio.sleep(1.0)

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from etcdpy.base.errors import ConfigError, FatalError
-from etcdpy.base.levels import LATEST, V2, V3_ENGINE
+from etcdpy.base.levels import LATEST, LEVEL_V2, V3_ENGINE
 from etcdpy.cluster.apply import level as levels
 from etcdpy.cluster.apply.entries import HEADER
 from etcdpy.cluster.snapshots.restoring import restore
@@ -28,7 +28,7 @@ from etcdpy.server.backup.objects import CHUNK_BYTES, Checkpoint, Segment, Store
 from etcdpy.server.bootstrap.bootstrap import restorers_of
 from etcdpy.server.engine.loading import new_engine
 from etcdpy.server.restore.continuous.choosing import Axis, Point
-from etcdpy.server.restore.continuous.restoring import Request, Restored, restore_member
+from etcdpy.server.restore.continuous.restoring import Restored, RestoreGoal, restore_member
 from etcdpy.server.restore.new_member import NewMember
 from etcdpy.server.restore.replay import Replayer
 from etcdpy.server.settings.config import Config
@@ -49,7 +49,7 @@ FIRST = "20260301T000000Z-0000000a"
 SECOND = "20260301T000020Z-0000000b"
 START_MS = 1_772_323_200_000  # 2026-03-01T00:00:00Z
 DAY_MS = 86_400_000
-NEWEST = Request()
+NEWEST = RestoreGoal()
 
 
 def contents_of(store: Store, tree: Tree) -> dict[str, Any]:
@@ -117,7 +117,7 @@ class Source:
         """Apply random commands of both APIs."""
         generator = self._chance
         for _ in range(count):
-            if self._replayer.level.current == V2 or generator.with_probability(0.2):
+            if self._replayer.level.current == LEVEL_V2 or generator.with_probability(0.2):
                 path, value = b"/1/%d" % generator.random.randrange(4), b"%d" % len(self.entries)
                 change = tree_command.Command(tree_command.CommandKind.SET, 0, path, value)
                 self.apply(tree_machine.NUMBER, tree_command.encode(change))
@@ -148,7 +148,7 @@ class Source:
         self._storage.write(*logged)
         self._storage.mark_persisted(*logged)
         meta = SnapshotMeta(index, self.term, ConfState((1,)))
-        write_snapshot_now(self._storage, machines[: 1 if level == V2 else 2], meta, level)
+        write_snapshot_now(self._storage, machines[: 1 if level == LEVEL_V2 else 2], meta, level)
         folder, versions = self._dir.versions.path, []
         if level >= V3_ENGINE and engine.files:
             names = self._dir.files.list_names(folder)
@@ -215,7 +215,7 @@ def new_disk(seed: int = 0) -> SimulatedFiles:
 
 
 def restore_onto(
-    files: SimulatedFiles, archive: Archive, request: Request, level: int = LATEST
+    files: SimulatedFiles, archive: Archive, request: RestoreGoal, level: int = LATEST
 ) -> Restored:
     config = Config(data_dir=DATA, max_feature_level=level)
     with closing(DataDir.open(files, DATA, is_for_restore=True)) as data_dir:
@@ -235,7 +235,7 @@ def find_contents(files: SimulatedFiles) -> dict[str, Any] | None:
         return contents_of(states[keys_machine.NUMBER], states[tree_machine.NUMBER])
 
 
-def restored_index(source: Source, request: Request = NEWEST, level: int = LATEST) -> int:
+def restored_index(source: Source, request: RestoreGoal = NEWEST, level: int = LATEST) -> int:
     """Restore, check the result after a power loss against the history, and return its index."""
     files = new_disk()
     index = restore_onto(files, source.archive, request, level).moment.log_index
@@ -243,19 +243,19 @@ def restored_index(source: Source, request: Request = NEWEST, level: int = LATES
     return index
 
 
-def at_revision(revision: int) -> Request:
-    return Request(Point(Axis.REVISION, revision))
+def at_revision(revision: int) -> RestoreGoal:
+    return RestoreGoal(Point(Axis.REVISION, revision))
 
 
-def at_time(time_ms: int) -> Request:
-    return Request(Point(Axis.TIME, time_ms))
+def at_time(time_ms: int) -> RestoreGoal:
+    return RestoreGoal(Point(Axis.TIME, time_ms))
 
 
-def at_index(index: int) -> Request:
-    return Request(Point(Axis.INDEX, index))
+def at_index(index: int) -> RestoreGoal:
+    return RestoreGoal(Point(Axis.INDEX, index))
 
 
-def failure_of(archive: Archive, request: Request = NEWEST) -> str:
+def failure_of(archive: Archive, request: RestoreGoal = NEWEST) -> str:
     """Return the message of a restore that must fail, and leave nothing that starts."""
     files = new_disk()
     with pytest.raises((ConfigError, FatalError)) as caught:

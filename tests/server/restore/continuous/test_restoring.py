@@ -5,12 +5,12 @@ from pathlib import Path
 import pytest
 
 from etcdpy.base.errors import ConfigError, FatalError
-from etcdpy.base.levels import LATEST, V2, V3, V3_ALARMS
+from etcdpy.base.levels import LATEST, LEVEL_V2, LEVEL_V3, V3_ALARMS
 from etcdpy.server.backup.archive import Archive
 from etcdpy.server.backup.envelope import Key
 from etcdpy.server.backup.objects import CHUNK_BYTES, Checkpoint
 from etcdpy.server.restore.continuous import listing
-from etcdpy.server.restore.continuous.restoring import Request
+from etcdpy.server.restore.continuous.restoring import RestoreGoal
 from tests.server.restore.continuous.backups import (
     DAY_MS,
     FIRST,
@@ -77,7 +77,7 @@ def test_late_marks_of_a_new_leader_do_not_hide_earlier_ones(tmp_path: Path) -> 
 
 
 @pytest.mark.parametrize("new_level", [V3_ALARMS, LATEST])
-@pytest.mark.parametrize("level", [V2, V3, V3_ALARMS])
+@pytest.mark.parametrize("level", [LEVEL_V2, LEVEL_V3, V3_ALARMS])
 def test_old_checkpoints_and_upgrades_in_the_log(
     level: int, new_level: int, tmp_path: Path
 ) -> None:
@@ -257,7 +257,7 @@ def test_the_newest_timeline_is_the_default_and_a_time_selects_another(tmp_path:
     assert restored_index(old, at_time(old.time_ms(40))) == 40
     message = failure_of(old.archive, at_revision(old.revisions[40]))
     assert all(text in message for text in ("several timelines", FIRST, SECOND))
-    assert "has no timeline x" in failure_of(old.archive, Request(timeline="x"))
+    assert "has no timeline x" in failure_of(old.archive, RestoreGoal(timeline="x"))
 
 
 @pytest.mark.parametrize(
@@ -269,8 +269,8 @@ def test_an_ambiguous_newest_timeline_must_be_selected_explicitly(
 ) -> None:
     old, new = usual_source(tmp_path), add_timeline(tmp_path, start_ms, put_count)
     assert doubt in failure_of(old.archive)
-    assert restored_index(old, Request(timeline=FIRST)) == 50
-    assert restored_index(new, Request(timeline=SECOND)) == put_count + 1
+    assert restored_index(old, RestoreGoal(timeline=FIRST)) == 50
+    assert restored_index(new, RestoreGoal(timeline=SECOND)) == put_count + 1
 
 
 def test_a_timeline_may_begin_with_a_state_from_before_its_creation(tmp_path: Path) -> None:
@@ -294,7 +294,7 @@ def test_the_new_revision_is_above_all_timelines_unless_it_is_given(tmp_path: Pa
     new.write(1)
     new.revisions[-1] = 2 * 10**9 + 5
     new.ship()
-    request = Request(timeline=FIRST)
+    request = RestoreGoal(timeline=FIRST)
     assert restore_onto(new_disk(), old.archive, request).new_revision == 4 * 10**9
     request = request._replace(new_revision=2 * 10**9)
     assert restore_onto(new_disk(), old.archive, request).new_revision == 2 * 10**9

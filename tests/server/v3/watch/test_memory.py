@@ -18,7 +18,7 @@ from etcdpy.server.v3.watch import memory as watch_memory
 from etcdpy.server.v3.watch.blocked import FAR_REVISIONS
 from etcdpy.server.v3.watch.dispatcher import GATHER_S
 from etcdpy.server.v3.watch.memory import WatchMemory
-from etcdpy.server.v3.watch.service import Watch
+from etcdpy.server.v3.watch.service import WatchMethod
 from tests.server.v3.backend import SmallBackend
 from tests.server.v3.caller import Caller
 from tests.server.v3.watch.streams import WATCH, Watching, check_split, compact, put
@@ -38,7 +38,7 @@ def stalled_caller() -> tuple[SmallBackend, Caller, WatchMemory]:
     caller.is_reading = False
     caller.h2.increment_flow_control_window(1 << 30)
     method = caller.methods[f"/etcdserverpb.{WATCH}".encode()]
-    assert isinstance(method, Watch)
+    assert isinstance(method, WatchMethod)
     return backend, caller, method.memory
 
 

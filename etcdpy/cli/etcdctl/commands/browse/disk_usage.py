@@ -15,7 +15,7 @@ from etcdpy.pb.interval import prefix_end
 from etcdpy.pb.requests import RangeRequest
 
 
-class Usage:
+class PrefixSize:
     """The number and total size of the keys with one prefix."""
 
     def __init__(self, name: bytes) -> None:
@@ -47,7 +47,7 @@ def disk_usage(invocation: Invocation) -> None:
     is_short = options.is_on("human") if "human" in options.given else output.is_terminal
     prefix = os.fsencode("".join(invocation.arguments))
 
-    def row(usage: Usage) -> Row:
+    def row(usage: PrefixSize) -> Row:
         size = size_text(usage.size) if is_short else str(usage.size)
         line = b"%b\t%d\t%b" % (size.encode(), usage.keys, text_for(output, usage.name))
         return Row(line, {"prefix": usage.name, "keys": usage.keys, "bytes": usage.size})
@@ -65,22 +65,24 @@ def _request(invocation: Invocation) -> RangeRequest:
     return request
 
 
-def _usages(client: Client, request: RangeRequest, prefix: bytes, depth: int) -> Iterator[Usage]:
+def _usages(
+    client: Client, request: RangeRequest, prefix: bytes, depth: int
+) -> Iterator[PrefixSize]:
     """Yield each directory after its subdirectories, and the prefix last. Raises: CallError."""
-    path = [Usage(prefix)]  # the directories above the most recent key
+    path = [PrefixSize(prefix)]  # the directories above the most recent key
     for response in pages(client, request):
         for kv in response.kvs:
             while not kv.key.startswith(path[-1].name):
                 yield _pop_directory(path)
             while len(path) <= depth and (below := directory_in(path[-1].name, kv.key)):
-                path.append(Usage(below))
+                path.append(PrefixSize(below))
             path[-1].add(1, len(kv.key) + len(kv.value))
     while len(path) > 1:
         yield _pop_directory(path)
     yield path[0]
 
 
-def _pop_directory(path: list[Usage]) -> Usage:
+def _pop_directory(path: list[PrefixSize]) -> PrefixSize:
     """Pop the innermost directory, add its totals to its parent and return it."""
     last = path.pop()
     path[-1].add(last.keys, last.size)

@@ -11,7 +11,7 @@ from contextlib import closing
 from typing import Final, NamedTuple
 
 from etcdpy.base.go.os_errors import describe_error
-from etcdpy.cli.common.http1 import HttpError, Limits, Request, Server, send_request
+from etcdpy.cli.common.http1 import HttpError, HttpRequest, Limits, Server, send_request
 from etcdpy.cli.etcdctl.commands.cluster.load_generator import LoadGenerator
 from etcdpy.cli.etcdctl.errors import BAD_FEATURE, BAD_INPUT, CtlError
 from etcdpy.cli.etcdctl.invocation import Invocation
@@ -150,7 +150,7 @@ def _memory_of(invocation: Invocation) -> int:
     server = Server.of(endpoint, security.tls)
     limits = Limits(connect_s=_METRICS_TIMEOUT_S, silence_s=_METRICS_TIMEOUT_S)
     try:
-        lines = send_request(server, Request("GET", "/metrics"), limits).body.splitlines()
+        lines = send_request(server, HttpRequest("GET", "/metrics"), limits).body.splitlines()
     except HttpError as error:
         reason = describe_error(error.os_error) if error.os_error else "malformed HTTP response"
         raise CtlError(f"cannot read the metrics of {invocation.endpoints[0]}: {reason}") from None

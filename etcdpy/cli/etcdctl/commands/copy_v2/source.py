@@ -13,7 +13,7 @@ from contextlib import contextmanager, suppress
 from io import TextIOWrapper
 from typing import Final, TextIO
 
-from etcdpy.cli.common.http1 import HttpError, Limits, Request, Response, escape
+from etcdpy.cli.common.http1 import HttpError, HttpRequest, Limits, Response, escape
 from etcdpy.cli.common.v2_client import AllFailedError, Failure, V2Client
 from etcdpy.cli.etcdctl.commands.copy_v2.listing import Expiry, Node, earliest, read_nodes
 from etcdpy.cli.etcdctl.errors import NO_CONNECTION, NOT_FOUND, CtlError
@@ -73,13 +73,13 @@ class Source:
     def has_auth(self) -> bool:
         """Return whether the first endpoint that responds has v2 authentication enabled."""
         with suppress(AllFailedError, ValueError, LookupError, TypeError):
-            response = self.client.request(Request("GET", "/v2/auth/enable"), self._limits)
+            response = self.client.request(HttpRequest("GET", "/v2/auth/enable"), self._limits)
             return bool(json.loads(response.body)["enabled"])
         return False
 
     def find_exact_value(self, key: str) -> bytes | None:
         """Return a key's present bytes, or None if it is gone or the server lacks `/v2/raw`."""
-        request = Request("GET", f"/v2/raw{escape(key, '/')}?quorum=true")
+        request = HttpRequest("GET", f"/v2/raw{escape(key, '/')}?quorum=true")
         try:
             response = self.client.request(request, self._limits._replace(body_bytes_max=None))
         except AllFailedError as error:
@@ -99,7 +99,9 @@ class Source:
         target = f"/v2/keys{escape(path.rstrip('/'), '/')}/?{query}"
         with TextIOWrapper(tempfile.TemporaryFile(), "utf-8", newline="") as file:
             try:
-                response = self.client.request(Request("GET", target), self._limits, file.buffer)
+                response = self.client.request(
+                    HttpRequest("GET", target), self._limits, file.buffer
+                )
             except AllFailedError as error:
                 raise _outage_of(error.failures, path) from None
             if response.status != _OK:

@@ -16,7 +16,7 @@ from etcdpy.cli.etcdctl.errors import INTERRUPTED, ArgumentsError, CtlError
 from etcdpy.cli.etcdctl.invocation import Invocation
 from etcdpy.cli.etcdctl.output.progress import Progress
 from etcdpy.client.core.streams import StreamError, Watcher
-from etcdpy.pb.base import Request
+from etcdpy.pb.base import V3Request
 from etcdpy.pb.interval import prefix_end
 from etcdpy.pb.messages.kv import TxnResponse
 from etcdpy.pb.messages.watch import Event, WatchCreateRequest, WatchResponse
@@ -44,7 +44,7 @@ def mirror(invocation: Invocation) -> None:
         cert=options.text("dest-cert"),
         key=options.text("dest-key"),
         cacert=options.text("dest-cacert"),
-        is_plain=options.is_on("dest-insecure-transport"),
+        is_cleartext=options.is_on("dest-insecure-transport"),
         skips_verification=False,
         user=options.text("dest-user"),
         password=options.text("dest-password"),
@@ -139,13 +139,13 @@ class _Mirror:
             if self._state is not None:
                 self._state.save(revision)
 
-    def _changes(self, events: Iterable[Event]) -> Iterator[Request]:
+    def _changes(self, events: Iterable[Event]) -> Iterator[V3Request]:
         """Yield the destination's requests for the events of one revision."""
         for event in events:
             key = self._key(event.kv.key)
             yield DeleteRangeRequest(key) if event.type else PutRequest(key, event.kv.value)
 
-    def _write(self, changes: Iterable[Request]) -> None:
+    def _write(self, changes: Iterable[V3Request]) -> None:
         """Write changes to the destination in transactions of at most `--max-txn-ops`
         operations.
         """

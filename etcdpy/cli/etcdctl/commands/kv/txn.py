@@ -23,7 +23,7 @@ from etcdpy.cli.etcdctl.output.formats import Lines, Output, header_fields
 from etcdpy.cli.etcdctl.parsing.command_table import COMMANDS, EXTENSION_FLAGS, flags_of
 from etcdpy.cli.etcdctl.parsing.quoting import split_words, unquote
 from etcdpy.pb import requests
-from etcdpy.pb.base import Request
+from etcdpy.pb.base import V3Request
 from etcdpy.pb.messages.kv import ResponseOp, TxnResponse
 from etcdpy.pb.txn import Compare, TxnRequest
 
@@ -131,7 +131,7 @@ def _compare_of(line: str) -> Compare:
     return compare
 
 
-def _request_of(line: str) -> Request:
+def _request_of(line: str) -> V3Request:
     """Parse a `get`, `put` or `del` request. Raises: CtlError."""
     words = [os.fsdecode(word) for word in split_words(line)]
     if len(words) < 2:

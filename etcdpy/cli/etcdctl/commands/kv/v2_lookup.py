@@ -4,7 +4,7 @@ import sys
 import time
 from typing import Final
 
-from etcdpy.cli.common.http1 import HttpError, Limits, Request, Server, escape, send_request
+from etcdpy.cli.common.http1 import HttpError, HttpRequest, Limits, Server, escape, send_request
 from etcdpy.cli.etcdctl.client.api_status import has_v2_keys
 from etcdpy.cli.etcdctl.invocation import Invocation
 from etcdpy.cli.etcdctl.output.terminal import printable
@@ -38,7 +38,7 @@ def _is_in_v2(invocation: Invocation, path: str) -> bool:
             invocation.endpoints[0].strip(), has_tls=invocation.security.has_tls
         )
         server = Server.of(endpoint, invocation.security.tls)
-        request = Request("GET", f"/v2/keys/{escape(path, '/')}")
+        request = HttpRequest("GET", f"/v2/keys/{escape(path, '/')}")
         limits = Limits(deadline_s=time.monotonic() + _TIMEOUT_S)
         response = send_request(server, request, limits)
     except (HttpError, OSError, ValueError):

@@ -40,7 +40,7 @@ _STDIN: Final = 0
 _READ_BYTES: Final = 65536
 
 
-class Watch:
+class WatchArguments:
     """A watched key range, and the command to run for each event."""
 
     def __init__(
@@ -79,7 +79,9 @@ def watch(invocation: Invocation) -> None:
     is_interactive, name = invocation.options.is_on("interactive"), invocation.options.text("state")
     if is_interactive and name:
         raise ArgumentsError("`--state` cannot be combined with `--interactive`")
-    watches = [] if is_interactive else [Watch(invocation.words, invocation.options, os.environ)]
+    watches = (
+        [] if is_interactive else [WatchArguments(invocation.words, invocation.options, os.environ)]
+    )
     state = None
     if name:
         from etcdpy.cli.etcdctl.commands.kv import state_file
@@ -95,7 +97,7 @@ class _WatchLoop:
     def __init__(
         self,
         invocation: Invocation,
-        watches: list[Watch],
+        watches: list[WatchArguments],
         state: "StateFile | None",
         *,
         is_interactive: bool,
@@ -149,7 +151,7 @@ class _WatchLoop:
             try:
                 flags = [flag for flag in self._invocation.command.flags if flag not in STATE_FLAGS]
                 options, _ = parse_flags(_before_dashes(words[1:]), flags)
-                self._watches.append(Watch(words[1:], options, os.environ))
+                self._watches.append(WatchArguments(words[1:], options, os.environ))
                 self._watches[-1].start(self._watcher)
             except (FlagError, ArgumentsError) as error:
                 problem = f"Invalid command {line} ({error})"
