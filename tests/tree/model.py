@@ -301,7 +301,7 @@ class Model:
     def watch(
         self, path: bytes, *, is_recursive: bool, is_stream: bool, since: int, is_sure: bool
     ) -> ModelWatcher:
-        """`is_sure` is false if the tree doubts its marks, which `test_past_event_paths.py` limits."""
+        """`is_sure` is false if the tree doubts its marks; see `test_past_event_paths.py`."""
         oldest = max(1, self.index - 999)
         since = since or self.index + 1
         watcher = ModelWatcher(parts(path), is_recursive, is_stream, since)
