@@ -64,77 +64,6 @@ REFERENCE_IN_SOAK = {
     "http/tls/test_kinds.py::test_a_member_accepts_the_clients_that_go_accepts",
 }
 
-#: Modules and folders that a plain `make test` leaves out, to stay within its time. CI runs them.
-SLOW = (
-    "benchmarks/test_overload_run.py",
-    "cli/etcdctl/v2/test_trees.py",
-    "cli/importing/test_command.py",
-    "cli/importing/test_real_etcd.py",
-    "cli/play/test_page.py",
-    "cli/restore/test_suggestions.py",
-    "cli/salvage/test_sweep.py",
-    "cli/serve/test_journal_errors.py",
-    "cli/serve/test_systemd_watchdog.py",
-    "client/test_host_program.py",
-    "conformance/test_attacks.py",
-    "conformance/test_cluster_live.py",
-    "conformance/test_discovery_live.py",
-    "conformance/test_v3_discovery.py",
-    "conformance/v3/test_counters.py",
-    "conformance/v3/test_gateway_large.py::test_chunks_that_are_not_read",
-    "conformance/v3/test_newer_releases.py",
-    "conformance/v3/test_permission_matrix.py",
-    "deploy/test_chart.py",
-    "deploy/test_chart_hook.py",
-    "http/tls/test_kinds.py",
-    "integration/storage/",
-    "integration/test_admission.py",
-    "integration/test_archives.py",
-    "integration/test_durability.py",
-    "integration/test_expired_certificates.py",
-    "integration/test_faults.py",
-    "integration/test_large_rows.py",
-    "integration/test_lease_persistence.py",
-    "integration/test_left_behind.py",
-    "integration/test_migration.py",
-    "integration/test_narrow_links.py",
-    "integration/test_unlisted_address.py",
-    "integration/test_upgrade.py",
-    "integration/test_v2_left_behind.py",
-    "integration/test_v2_raw_with_older_release.py",
-    "integration/undo/test_seeds.py::test_more_",
-    "mvcc/test_sizes.py",
-    "packaging/test_client_only.py",
-    "packaging/test_compiled.py",
-    "packaging/test_wheel.py",
-    "server/backup/shipping/test_integrity.py",
-    "server/backup/test_doubtful_urls.py",
-    "server/backup/test_s3.py",
-    "server/bootstrap/test_loading.py",
-    "server/console/test_keys_page.py",
-    "server/console/test_other_origins.py",
-    "server/console/test_pages.py",
-    "server/console/test_stored_pages.py",
-    "server/engine/test_crash_points.py",
-    "server/healing/test_diverged_members.py",
-    "server/healing/test_recover.py",
-    "server/healing/test_replacement.py",
-    "server/healing/test_values.py",
-    "server/member/test_container_sizes.py",
-    "server/restore/continuous/test_restoring.py",
-    "server/restore/test_restore_crash_points.py",
-    "simulation/",
-    "store/test_crash_points.py",
-    "store/repair/test_repairs.py",
-    "store/wal/test_wal_damage.py",
-    "style/test_compiled_narrowing.py",
-    "style/test_curl_guide.py",
-    "style/test_examples.py",
-    "style/test_mutants.py::test_a_run_",
-    "testing/test_leaks.py",
-    "testing/test_plugin.py",
-)
-
 
 def pytest_configure(config: pytest.Config) -> None:
     # Hypothesis looks for the owner of its own generator with `gc.get_referrers`, which cannot see
@@ -208,7 +137,7 @@ def _split_assert_rewriting(session: pytest.Session) -> None:
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
-    """Mark the cases that need the real etcd, and those in `REFERENCE_IN_SOAK` and `SLOW`.
+    """Mark the cases that need the real etcd, and those in `REFERENCE_IN_SOAK`.
 
     Soak tests get their default timeout.
     """
@@ -216,8 +145,6 @@ def pytest_itemcollected(item: pytest.Item) -> None:
     test, _, case = item.nodeid.removeprefix("tests/").removesuffix("]").partition("[")
     if "etcd" in case.split("-") and {test, test.partition("::")[0]} & REFERENCE_IN_SOAK:
         item.add_marker(pytest.mark.soak)
-    if test.startswith(SLOW):
-        item.add_marker(pytest.mark.slow)
     if item.get_closest_marker("soak") and not item.get_closest_marker("timeout"):
         item.add_marker(pytest.mark.timeout(SOAK_TIMEOUT_S))
 

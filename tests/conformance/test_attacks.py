@@ -20,7 +20,7 @@ from tests.harness.reference import Trait, lacks
 from tests.http.rawsocket import FORM_HEAD, connect, exchange, request
 
 pytest_plugins = ("tests.harness.plugin",)
-pytestmark = pytest.mark.live
+pytestmark = [pytest.mark.slow, pytest.mark.live]
 
 DEADLINE_S = 20.0
 

@@ -38,7 +38,7 @@ from tests.harness.process import wait_until
 from tests.harness.reference import is_at_least
 from tests.http.rawsocket import request
 
-pytestmark = pytest.mark.live
+pytestmark = [pytest.mark.slow, pytest.mark.live]
 
 KEY = "/v2/keys/x"
 VALUE = {"value": "1"}

@@ -19,6 +19,7 @@ from tests.harness.process import Kind, wait_until
 from tests.harness.releases import FORMAT_5, unpack_release
 from tests.integration.campaign import FAST
 
+pytestmark = pytest.mark.slow
 DEADLINE_S = 30.0
 OPTIONS = (*FAST, "--strict-reconfig-check=false")
 KEYS = [f"/key/{number:02}" for number in range(20)]

@@ -26,6 +26,8 @@ from tests.harness.releases import FORMAT_7, unpack_release
 from tests.integration.storage.full_disks import await_reserve
 from tests.server.proxy.v2.serving import ProxyThread, url_of
 
+pytestmark = pytest.mark.slow
+
 CLIENT_COUNT, TTL_S = 24, 10
 
 

@@ -31,7 +31,7 @@ from tests.integration.upgrades import (
 )
 from tests.mvcc.session import Session
 
-pytestmark = pytest.mark.timeout(400)
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
 
 POSTPONED = ("--max-feature-level", "4")
 LENIENT = "--strict-reconfig-check=false"

@@ -34,7 +34,7 @@ from tests.integration.upgrades import (
 from tests.robustness.statuses import NOT_CAPABLE
 
 #: Each start takes most of a second of CPU time, and these tests make many in sequence.
-pytestmark = pytest.mark.timeout(400)
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
 
 RAISED = f"raised the level of the cluster from 1 to {LATEST}"
 READY = "ready to serve client requests"

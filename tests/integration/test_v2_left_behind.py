@@ -18,6 +18,7 @@ from tests.harness.process import Kind, wait_until
 from tests.server.proxy.v2.serving import ProxyThread
 
 pytestmark = [
+    pytest.mark.slow,
     pytest.mark.filterwarnings("ignore::ResourceWarning"),
     pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning"),
 ]

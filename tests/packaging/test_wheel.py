@@ -32,6 +32,8 @@ from tests.packaging.user_project import run_examples
 from tests.server.console.requests import send
 from tests.style.files import ROOT, python_files, statements_of
 
+pytestmark = pytest.mark.slow
+
 __all__ = ["wheel"]
 
 STATIC = ROOT / "etcdpy/server/console" / "static"

@@ -19,6 +19,7 @@ from tests.simulation.linearizability import (
 )
 from tests.simulation.violation import Violation
 
+pytestmark = pytest.mark.slow
 KEY = b"/1/k"
 
 

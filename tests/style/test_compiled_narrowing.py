@@ -15,6 +15,7 @@ import pytest
 from tests.harness.compiled_modules import compiled_patterns
 from tests.style.files import ROOT
 
+pytestmark = pytest.mark.slow
 EXAMPLE = """
 class Poller:
     timer: int | None = None

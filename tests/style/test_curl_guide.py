@@ -50,10 +50,13 @@ SILENT_MISTAKES = {
     "curl $keys/k -XPUT -d value=x -d TTL=10": "x",
 }
 
-pytestmark = pytest.mark.skipif(
-    not all(shutil.which(name, path=CRON_ENVIRONMENT["PATH"]) for name in ("curl", "setsid")),
-    reason="needs curl and setsid",
-)
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.skipif(
+        not all(shutil.which(name, path=CRON_ENVIRONMENT["PATH"]) for name in ("curl", "setsid")),
+        reason="needs curl and setsid",
+    ),
+]
 
 
 class Reader(Machine):

@@ -64,7 +64,10 @@ _HOSTS = re.compile(r"(?<=://)(?:[^/@\s]*@)?([\w.-]+)|\b(\d+(?:\.\d+){3})(?=:\d)
 #: Pages that take too long for `make test`.
 _SLOW = {"discovery.md", "membership.md", "self-healing.md", "tls.md"}
 
-pytestmark = pytest.mark.skipif(shutil.which("curl") is None, reason="curl is not on PATH")
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.skipif(shutil.which("curl") is None, reason="curl is not on PATH"),
+]
 
 
 def normalize(text: str) -> str:

@@ -3,7 +3,6 @@
 import re
 from importlib import import_module
 
-from tests.conftest import SLOW
 from tests.harness.process import Kind
 from tests.simulation.whole.launch import QUICK_SCENARIOS
 from tests.style.files import ROOT
@@ -40,7 +39,7 @@ def _is_quick(path: str, function: str) -> bool:
     name = path.removesuffix(".py")
     if path.startswith(_SCENARIOS):
         return f"{name.removeprefix(_SCENARIOS)}.{function}" in QUICK_SCENARIOS
-    if f"{path}::{function}".startswith((*SLOW, "acceptance/", "deploy/")):
+    if path.startswith(("acceptance/", "deploy/")):
         return False
     if _MAY_SKIP.search((ROOT / "tests" / path).read_text()):
         return False

@@ -76,6 +76,7 @@ def project(tmp_path, monkeypatch):
     return tmp_path
 
 
+@pytest.mark.slow
 def test_a_run_kills_or_spares_changed_lines_in_a_copy(project, capsys):
     written_ns = (project / "etcdpy/sums.py").stat().st_mtime_ns
     main(["--since", "HEAD", "--seed", "7"])
@@ -87,6 +88,7 @@ def test_a_run_kills_or_spares_changed_lines_in_a_copy(project, capsys):
     assert not list((project / "build").iterdir())
 
 
+@pytest.mark.slow
 def test_a_run_with_a_broken_test_or_too_little_time_is_undecided(project):
     endless = Mutant("etcdpy/sums.py", 1, "", b"import time; time.sleep(60)")
     assert run_mutant(project, endless, 1) == "undecided: no test of tests failed within 1 s"

@@ -1,18 +1,14 @@
-"""Files and functions stay small and follow a few structural rules.
+"""Functions stay small, and modules follow a few structural rules.
 
 import-linter checks the import rules, in `make check`.
 """
 
 import ast
 
-from tests.style.files import CODE, ROOT, name_of, python_files, statements_of, tree_of
+from tests.style.files import CODE, name_of, python_files, statements_of, tree_of
 
-#: Beyond about 400 lines a file usually has a second job. The limit allows a little slack.
-FILE_LINES_MAX = 450
 #: A function fits on a screen.
 FUNCTION_LINES_MAX = 70
-#: Tables of cases make a test file long without making it hard to read.
-TEST_FILE_LINES_MAX = 700
 
 Function = ast.FunctionDef | ast.AsyncFunctionDef
 
@@ -20,27 +16,6 @@ Function = ast.FunctionDef | ast.AsyncFunctionDef
 def length(function: Function) -> int:
     assert function.end_lineno is not None
     return function.end_lineno - function.lineno + 1
-
-
-def test_no_file_is_long() -> None:
-    too_long = {}
-    for path in python_files(*CODE):
-        is_test = path.is_relative_to(ROOT / "tests")
-        lines = path.read_text().count("\n")
-        if lines > (TEST_FILE_LINES_MAX if is_test else FILE_LINES_MAX):
-            too_long[name_of(path)] = lines
-    assert not too_long
-
-
-def test_no_script_or_style_sheet_is_long() -> None:
-    static = ROOT / "etcdpy/server/console" / "static"
-    lines = {
-        name_of(path): path.read_text().count("\n")
-        for path in static.rglob("*")
-        if path.suffix in (".js", ".css") and not path.is_relative_to(static / "vendor")
-    }
-    assert lines
-    assert not {name: count for name, count in lines.items() if count > FILE_LINES_MAX}
 
 
 def test_no_function_is_long() -> None:

@@ -16,7 +16,10 @@ from etcdpy.store.directory.datadir import lock_directory
 from etcdpy.store.disk.files import OsFiles
 from tests.harness.process import ALONE, ROOT, tied_to_parent
 
-pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="systemd needs Linux")
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.skipif(sys.platform != "linux", reason="systemd needs Linux"),
+]
 
 DEADLINE_S = 60.0
 LIMIT_S = 0.2

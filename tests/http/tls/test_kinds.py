@@ -35,6 +35,7 @@ from tests.http.tls import kinds
 from tests.http.tls.kinds import CA, Case, issue, leaf
 from tests.http.tls.probe import DEADLINE_S, is_served
 
+pytestmark = pytest.mark.slow
 VERSIONS = [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3]
 RECIPE = "the recipe of Kubernetes"
 

@@ -16,6 +16,7 @@ from tests.harness.cluster import CAMPAIGN_AT_ONCE, STEADY, Cluster, ClusterMemb
 from tests.harness.process import READY_DEADLINE_S, Kind, Member, run_to_end, wait_until
 from tests.harness.releases import FORMAT_5, unpack_release
 
+pytestmark = pytest.mark.slow
 WITHDRAWN = "it has withdrawn because its log conflicts with the leader's"
 #: Both sides compact their logs, so that the conflict must be found in the snapshots' histories.
 FEW_ENTRIES = ("--snapshot-count=5", "--experimental-snapshot-catchup-entries=1")

@@ -33,6 +33,8 @@ from tests.integration.storage.full_disks import (
     used_bytes,
 )
 
+pytestmark = pytest.mark.slow
+
 Disks = dict[str, LoopDisk]
 
 

@@ -52,11 +52,13 @@ def test_undo_leaves_the_history_without_the_accident(seed, tmp_path, shell):
     check(seed, tmp_path, shell)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", MORE.values(), ids=MORE)
 def test_more_seeds(seed, tmp_path, shell):
     check(seed, tmp_path, shell)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("seed", "words"), FAULTS.values(), ids=FAULTS)
 def test_more_seeds_find_the_faults_of_an_earlier_release(seed, words, tmp_path):
     with Shell(unpack_release(FORMAT_9)) as earlier:

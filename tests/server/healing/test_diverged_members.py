@@ -21,6 +21,7 @@ from tests.server.healing.states import (
     v2_values,
 )
 
+pytestmark = pytest.mark.slow
 CHECKS = "etcdpy.server.healing.consistency."
 
 

@@ -29,6 +29,7 @@ from tests.store.helpers import DATA, Member, script, simulated, state_of
 from tests.store.interruptions import interrupted
 from tests.store.simulated_files import SimulatedCrash, SimulatedFiles
 
+pytestmark = pytest.mark.slow
 COPY = "/copy"
 SNAPSHOTS = f"{DATA}/member/snapshots"
 

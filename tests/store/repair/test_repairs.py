@@ -28,6 +28,8 @@ from tests.store.helpers import (
 from tests.store.interruptions import interrupted
 from tests.store.simulated_files import SimulatedFiles
 
+pytestmark = pytest.mark.slow
+
 LOG, SNAPSHOTS = f"{DATA}/{LOG_NAME}", f"{DATA}/{SNAPSHOTS_NAME}"
 ONE_SEGMENT = Limits(ahead_bytes=40, wals_max=0, snapshots_max=0)
 SEGMENTS = Limits(segment_bytes=400, ahead_bytes=60, wals_max=0, snapshots_max=0)

@@ -27,6 +27,7 @@ from tests.store.helpers import (
 )
 from tests.store.simulated_files import SimulatedFiles
 
+pytestmark = pytest.mark.slow
 WAL = f"{DATA}/wal"
 PAGE_BYTES = 64
 #: Without preallocation, the file ends with its last frame.
