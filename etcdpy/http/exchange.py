@@ -95,7 +95,7 @@ class ServerState:
         peer, names = transport.get_extra_info("peername"), info.certificate_names
         if self.usage is not None:
             return self.usage.origin_of(peer, names)
-        name = names[0] if names else ""  # nothing is counted, but clients still take turns
+        name = names[0] if names else ""  # nothing is counted, but queuing is still fair
         return Origin(host_of(peer), name, NO_ORIGIN.v2_users, NO_ORIGIN.v3_users, True)
 
     def serve(self, exchange: "Exchange") -> None:

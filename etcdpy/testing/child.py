@@ -69,7 +69,7 @@ class _Link:
 
 
 class ChildMembers:
-    """Implements `Members` in a child process. Calls from several threads take turns."""
+    """Implements `Members` in a child process. Calls from several threads run one at a time."""
 
     def __init__(
         self, size: int | None, certificates: Certificates, settings: Mapping[str, Any]

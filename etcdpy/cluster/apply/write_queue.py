@@ -1,4 +1,4 @@
-"""The writes of clients that wait for room in the `WriteWindow`. Clients take turns.
+"""The writes of clients that wait for room in the `WriteWindow`, in a fair queue.
 
 A write that waits here has not been proposed, so it is certainly not applied if it is rejected or
 dropped. The member's own proposals count towards the window, but never wait.

@@ -116,8 +116,8 @@ async def prepare_pause(
 ) -> bool:
     """Return whether the cluster can do without this member for `pause_s`. A leader hands over.
 
-    Members have the same data, and so tend to need their pauses together. They take turns by the
-    wall clock, `now_s`, and begin a pause only in the first half of their turn.
+    Members have the same data, and so tend to need their pauses together. They get time slots by
+    the wall clock, `now_s`, and begin a pause only in the first half of their slot.
     """
     voters = sorted(driver.status.conf.voters)
     if pause_s < election_s / 2 or member_id not in voters or len(voters) == 1:

@@ -2,7 +2,7 @@
 
 The frames of one event loop iteration are sent in one write. A response joins that write
 immediately, without being copied, unless it is very long or blocked by flow control. It then waits
-in its call's queue. Calls with queued data take turns sending one frame each, as long as the client
+in its call's queue. Calls with queued data send one frame each, round-robin, as long as the client
 keeps reading. A watch event or a keep-alive can therefore overtake a large response. Little data is
 put in the transport's buffer, because it cannot be reordered there.
 """

@@ -40,7 +40,7 @@ class Requester(Protocol):
 
     @property
     def client(self) -> Hashable:
-        """The client whose turns the work uses: its certificate name or its address."""
+        """The client that fair queues charge for the work: its certificate name or its address."""
 
     @property
     def is_waiting(self) -> bool:

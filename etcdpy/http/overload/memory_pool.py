@@ -84,7 +84,7 @@ class Pool:
     """The memory for one class of requests or responses.
 
     A connection holds at most half of it, or one claim. A quarter is reserved for connections that
-    hold nothing. Clients take turns at the rest, as do the connections of one client.
+    hold nothing. The rest is queued fairly, by client and then by connection.
     """
 
     def __init__(

@@ -1,7 +1,7 @@
 """One time budget per event loop iteration for reading the requests of all clients of a server.
 
-Within the budget, a connection handles its input as it arrives. Beyond it, connections wait and
-take turns, so that timers, peers and the disk are served every few milliseconds however many
+Within the budget, a connection handles its input as it arrives. Beyond it, connections wait in a
+fair queue, so that timers, peers and the disk are served every few milliseconds however many
 clients send. A client or a connection that has used little gets the next turn.
 
 The first iteration of a busy period may also use the rest of the previous budget. In return, an

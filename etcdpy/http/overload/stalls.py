@@ -3,8 +3,8 @@
 A client loses a request, a response or a watch stream after `STALL_S` without progress, if others
 wait for the memory that it holds.
 
-Progress belongs to the connection. Its streams take turns, so one of them may get nothing for a
-long time, and the socket's buffer can hold many seconds of data for a slow link.
+Progress belongs to the connection. Its streams are served round-robin, so one of them may get
+nothing for a long time, and the socket's buffer can hold many seconds of data for a slow link.
 """
 
 import asyncio

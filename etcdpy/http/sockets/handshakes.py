@@ -13,7 +13,7 @@ from etcdpy.http.usage.clients import ADDRESS, UNIX_ADDRESS, make_client
 #: Few enough to take much less than the default heartbeat interval of 100 ms on a slow processor.
 HANDSHAKES_PER_ITERATION_MAX = 4
 #: An address may stand for many clients. Its connections are grouped by intervals of this length,
-#: and the groups take turns, so that a later connection does not wait for a whole wave.
+#: and the groups alternate, so that a later connection does not wait for a whole wave.
 _WAVE_S = 0.1
 
 

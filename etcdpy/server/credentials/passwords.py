@@ -1,8 +1,8 @@
 """Hashes and checks passwords with bcrypt, outside the event loop.
 
 bcrypt is deliberately slow, so it runs in threads that use at most half of the CPUs. Concurrent
-checks of the same user and password share one computation. Clients take turns, and so do the user
-names that one client tries, so failing logins delay others by only one check each time.
+checks of the same user and password share one computation. Queuing is fair by client, and by the
+user names that one client tries, so failing logins delay others by only one check each time.
 
 Source: spec/v2/auth.md section 2.
 """

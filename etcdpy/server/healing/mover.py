@@ -64,7 +64,7 @@ class Mover:
             bindings.records = bindings.records._replace(address=Address(urls))
 
     async def run(self, journal: Journal, is_current: Callable[[], bool]) -> None:
-        """Make at most one move, so that two members with the same flag do not take turns.
+        """Make at most one move, so that two members with the same flag do not alternate.
 
         `is_current` returns whether the member has applied all that was committed before its start.
         """

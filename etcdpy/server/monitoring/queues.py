@@ -1,4 +1,4 @@
-"""The queues at which a member's clients take turns, for the metrics and the activity report."""
+"""A member's fair queues, for the metrics and the activity report."""
 
 from collections.abc import Callable
 from typing import Final, Protocol

@@ -107,7 +107,7 @@ class Backlog:
 
 
 class ReplayQueue:
-    """The streams that are behind. They take turns, for a millisecond in each loop iteration.
+    """The streams that are behind. They alternate, for a millisecond in each loop iteration.
 
     Streams that reconnect together thus stay at the same events, which are rendered only once.
     """

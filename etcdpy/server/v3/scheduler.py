@@ -22,7 +22,7 @@ class Job(Protocol):
 
 
 class Scheduler:
-    """Runs jobs one step at a time. Clients take turns, and the jobs of a connection alternate."""
+    """Runs jobs one step at a time. Queuing is fair by client, and round-robin within one."""
 
     __slots__ = ("_clock", "_is_due", "_left_s", "_soon", "turns")
 

@@ -1,4 +1,4 @@
-"""Metrics for the queues at which clients take turns. The activity report names the clients."""
+"""Metrics for the fair queues. The activity report names the clients."""
 
 from collections.abc import Callable
 

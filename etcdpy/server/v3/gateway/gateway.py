@@ -79,7 +79,7 @@ class Gateway:
         self._slots = CallSlots(calls_max)
         self._operations_max = operations_max
         self._body_bytes_max = port.message_bytes_max * _BODY_BYTES_PER_MESSAGE
-        self._turn = asyncio.Lock()  # long responses take turns in order of arrival
+        self._turn = asyncio.Lock()  # long responses are sent in order of arrival
         self._is_websocket_loaded = False
 
     async def serve(self, exchange: Exchange) -> None:

@@ -3,7 +3,7 @@
 Each revocation is a log entry with its own revision, so a crowd of leases takes seconds. A lock's
 lease must not wait for all of them. It nearly always differs from the crowd in its TTL, in the
 prefix of its key or in its expiry time. So the leases are grouped by TTL and prefix, the groups
-take turns, and each alternates between its oldest and its newest lease.
+are served round-robin, and each alternates between its oldest and its newest lease.
 """
 
 from collections import OrderedDict, deque

@@ -2,7 +2,7 @@
 
 If the stream is blocked when a watch has events to send, they are buffered, and so are its later
 events. A compaction therefore does not affect a client that is briefly busy. When the client
-resumes reading, the watches take turns to send their buffered events, several revisions at a time.
+resumes reading, the watches send their buffered events round-robin, several revisions at a time.
 
 Beyond `HELD_BYTES_MAX`, watches are suspended and read their events from the history later. They
 resume together and share one pass. A pass collects only twice that limit before it sends, so little

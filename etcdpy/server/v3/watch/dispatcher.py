@@ -2,7 +2,7 @@
 
 One write can concern ten thousand clients, and notifying them all takes a tenth of a second. Small
 groups are therefore notified immediately, and large groups in several short steps, between which
-other groups take their turns; see `lanes.py`. Shared events are encoded once. A group's events of
+other groups are served; see `lanes.py`. Shared events are encoded once. A group's events of
 one applied batch of entries form one response, which later events join while it is queued. The
 queue is limited: when it is full, the watchers that fill it fall back to the history, where they
 receive many revisions per batch.

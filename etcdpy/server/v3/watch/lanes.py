@@ -1,8 +1,8 @@
-"""`LaneQueue`: work for watch streams, which takes turns while each stream keeps its order.
+"""`LaneQueue`: work for watch streams, queued fairly while each stream keeps its order.
 
 One item can concern thousands of streams, and splitting it among them would cost as much as doing
 it. So it stays whole, and is ready once the earlier items of all its streams are finished. The
-ready items take turns in slices, each at the expense of its first stream's client.
+ready items are served in slices, each at the expense of its first stream's client.
 """
 
 from collections.abc import Hashable
