@@ -39,6 +39,8 @@ from etcdpy.http.usage.usage import Usage
 _UNREAD_BYTES_MAX = 256 * 1024
 #: The error text for a body that exceeds its handler's limit.
 BODY_TOO_LARGE = b"http: request body too large"
+#: Why a stalled upload, or one whose early data does not fit, gets status 429.
+_NO_MEMORY = ": no memory for this body, which has stalled or is one of too many; try again"
 
 
 class Responder(Protocol):
@@ -283,7 +285,8 @@ class Exchange:
         try:
             if not self.is_done:  # otherwise nothing would release the claim
                 memory, client = connection.server.large_requests, connection.origin.account.client
-                await self.body.claim(memory, client, bytes_max, partial(self.reject, 429))
+                reject = partial(self.reject, 429, _NO_MEMORY)
+                await self.body.claim(memory, client, bytes_max, reject)
             return await self.body.read(bytes_max)
         finally:
             if self.is_done:
@@ -352,12 +355,12 @@ class Exchange:
                 self.body.release()
             self.connection.exchange_done(self, is_keep_alive)
 
-    def reject(self, status: int) -> None:
-        """Reject the request with a bare error response, and close the connection."""
+    def reject(self, status: int, detail: str = "") -> None:
+        """Reject the request with a plain-text error, and close the connection."""
         self.audit(status, b"")
         if not self.is_done:
             self.is_done = True
-            self.connection.reject(wire.rejection(status))
+            self.connection.reject(wire.rejection(status, detail))
 
     def abort(self) -> None:
         """Close the connection in mid-response, so that the client sees that it is incomplete."""

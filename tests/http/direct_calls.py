@@ -13,7 +13,7 @@ from etcdpy.http.messages.request_head import Head, HeadReader, read_fields
 from etcdpy.http.messages.wire import Framing, Request, Response
 from etcdpy.http.overload.limit_tracking import DEFAULT_LIMITS, LimitCounts
 from etcdpy.http.server import Server
-from etcdpy.http.sockets.acceptor import PLAIN, ConnectionInfo
+from etcdpy.http.sockets.acceptor import CLEARTEXT, ConnectionInfo
 from etcdpy.server.v2.backend import Backend
 from etcdpy.server.v2.routes import Handler
 
@@ -24,7 +24,7 @@ def with_exchange(
     handle: Callable[[Exchange], Awaitable[T]],
     request: Request,
     headers: bytes = b"",
-    info: ConnectionInfo = PLAIN,
+    info: ConnectionInfo = CLEARTEXT,
 ) -> T:
     """Run `handle` on an exchange for `request` with the extra `headers`, and return its result."""
     fields = read_fields(headers + b"\r\n", is_http10=False, needs_host=False)

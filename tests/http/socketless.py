@@ -5,7 +5,7 @@ from typing import Any
 
 from etcdpy.http.http1.connection import Connection
 from etcdpy.http.overload.limit_tracking import Limits
-from etcdpy.http.sockets.acceptor import PLAIN
+from etcdpy.http.sockets.acceptor import CLEARTEXT
 from etcdpy.server.member.route_tables import CLIENT_ROUTES
 from etcdpy.server.router import Router
 from tests.http.backend import TreeBackend
@@ -76,7 +76,7 @@ async def connect(
     server.read_budget.clock = server.loop.time
     await server.start([])
     server.set_ready()
-    connection = server._make_http1(PLAIN)
+    connection = server._make_http1(CLEARTEXT)
     transport.connection = connection
     connection.connection_made(transport)
     return server, connection

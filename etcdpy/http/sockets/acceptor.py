@@ -92,7 +92,7 @@ class ConnectionInfo:
     certificate_names: tuple[str, ...] = ()
 
 
-PLAIN = ConnectionInfo()
+CLEARTEXT = ConnectionInfo()
 
 
 class NoTlsError(Exception):
@@ -121,7 +121,7 @@ class Acceptor:
         self._loop = running_loop()
         self._listeners = tuple(listeners)
         self._make_protocol = make_protocol
-        self._make_cleartext = partial(make_protocol, PLAIN)
+        self._make_cleartext = partial(make_protocol, CLEARTEXT)
         self._connections_max = connections_max
         self._tls = tls
         self.prefers_http1 = False  # in TLS handshakes

@@ -21,7 +21,7 @@ from etcdpy.http.grpc.server import DEFAULT_GRPC_LIMITS, GrpcConfig, GrpcLimits,
 from etcdpy.http.http2.frames import FRAME_BYTES_MAX
 from etcdpy.http.overload.large_requests import LargeRequests
 from etcdpy.http.overload.limit_tracking import LimitCounts, Limits
-from etcdpy.http.sockets.acceptor import PLAIN, ConnectionInfo
+from etcdpy.http.sockets.acceptor import CLEARTEXT, ConnectionInfo
 from etcdpy.http.sockets.busy_wait import BusyWait
 from etcdpy.http.usage.origin import NO_ORIGIN, Origin
 from tests.http.grpc.services import Services
@@ -148,7 +148,7 @@ class Client:
         self,
         *,
         limits: GrpcLimits = DEFAULT_GRPC_LIMITS,
-        info: ConnectionInfo = PLAIN,
+        info: ConnectionInfo = CLEARTEXT,
         step_bytes: int = 0,
         is_strict: bool = True,
         origin: Origin = NO_ORIGIN,

@@ -6,8 +6,10 @@ import pytest
 
 from etcdpy.http.http1.connection import Connection
 from etcdpy.http.messages.request_head import HeadReader
+from etcdpy.http.overload.large_requests import LargeRequests
 from etcdpy.http.overload.limit_tracking import Limit, LimitCounts, Limits
-from etcdpy.http.sockets.acceptor import PLAIN
+from etcdpy.http.overload.stalls import STALL_S
+from etcdpy.http.sockets.acceptor import CLEARTEXT
 from etcdpy.server.member.route_tables import CLIENT_ROUTES
 from etcdpy.server.router import Router
 from tests.harness.virtual_time import run_virtual
@@ -66,7 +68,7 @@ async def connect(reached: LimitCounts) -> RecordingTransport:
     await server.start([])
     server.set_ready()
     transport = RecordingTransport()
-    transport.protocol = Connection(server, PLAIN, HeadReader(is_muxed=False))
+    transport.protocol = Connection(server, CLEARTEXT, HeadReader(is_muxed=False))
     transport.protocol.connection_made(transport)
     return transport
 
@@ -87,6 +89,28 @@ def test_each_head_gets_the_full_timeout() -> None:
         await asyncio.sleep(2)
         assert transport.is_aborted
         assert reached == {Limit.HEAD_TIMEOUT: 1}
+
+    run_virtual(main)
+
+
+def test_a_stalled_upload_that_others_wait_for_is_told_why_it_is_rejected() -> None:
+    head = b"PUT /v2/raw/a HTTP/1.1\r\nHost: x\r\nContent-Length: 90000\r\n\r\n"
+
+    async def main() -> None:
+        stalled, waiting = await connect(LimitCounts()), RecordingTransport()
+        server = stalled.protocol.server
+        server.large_requests = LargeRequests(server.loop, 160_000)
+        waiting.protocol = Connection(server, CLEARTEXT, HeadReader(is_muxed=False))
+        waiting.protocol.connection_made(waiting)
+        stalled.protocol.data_received(head + b"a" * 100)
+        await asyncio.sleep(1)
+        waiting.protocol.data_received(head)
+        await asyncio.sleep(STALL_S + 3)
+        assert stalled.written.startswith(b"HTTP/1.1 429 Too Many Requests")
+        assert b"no memory for this body" in stalled.written.partition(b"\r\n\r\n")[2]
+        waiting.protocol.data_received(b"a" * 90000)
+        await asyncio.sleep(1)
+        assert waiting.written.startswith(b"HTTP/1.1 201")
 
     run_virtual(main)
 

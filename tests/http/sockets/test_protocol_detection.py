@@ -13,7 +13,7 @@ import pytest
 from etcdpy.http.grpc.server import GrpcConfig
 from etcdpy.http.http2.frames import PREFACE
 from etcdpy.http.overload.limit_tracking import Limit, Limits
-from etcdpy.http.sockets.acceptor import PLAIN
+from etcdpy.http.sockets.acceptor import CLEARTEXT
 from etcdpy.http.sockets.protocol_detection import ProtocolDetector
 from tests.harness.loop_thread import DEADLINE_S
 from tests.harness.process import wait_until
@@ -119,7 +119,7 @@ def test_a_client_that_continues_in_time_stays_connected() -> None:
         def hand_over(self, connection: ProtocolDetector, data: bytes, *, is_http2: bool) -> None:
             taken.append(data)
 
-    detector = ProtocolDetector(Owner(), cast(asyncio.AbstractEventLoop, client.loop), PLAIN)
+    detector = ProtocolDetector(Owner(), cast(asyncio.AbstractEventLoop, client.loop), CLEARTEXT)
     detector.connection_made(client.wire)
     detector.data_received(b"P")
     detector.data_received(b"UT / HTTP/1.1\r\n")

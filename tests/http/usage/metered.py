@@ -7,7 +7,7 @@ from typing import cast
 
 from etcdpy.http.http1.connection import Connection
 from etcdpy.http.messages.request_head import HeadReader
-from etcdpy.http.sockets.acceptor import PLAIN
+from etcdpy.http.sockets.acceptor import CLEARTEXT
 from etcdpy.http.usage.clients import Client
 from etcdpy.http.usage.limits import RateLimiter
 from etcdpy.http.usage.summary import Snapshot
@@ -50,6 +50,6 @@ def connect_v2(backend: TreeBackend, usage: Usage | None) -> Connection:
         usage.v2_users.lookup = backend.authorizer.peek_user
         server.set_usage(usage, None)
     server.set_ready()
-    connection = Connection(server, PLAIN, HeadReader(is_muxed=True))
+    connection = Connection(server, CLEARTEXT, HeadReader(is_muxed=True))
     connection.connection_made(Transport())
     return connection

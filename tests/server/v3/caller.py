@@ -8,7 +8,7 @@ from google.protobuf.message import Message
 
 from etcdpy.cluster.peers.services import ServiceTable
 from etcdpy.http.overload.response_memory import ResponseMemory
-from etcdpy.http.sockets.acceptor import PLAIN, ConnectionInfo
+from etcdpy.http.sockets.acceptor import CLEARTEXT, ConnectionInfo
 from etcdpy.http.usage.origin import NO_ORIGIN, Origin
 from etcdpy.server.v3.services import methods_of
 from tests.http.grpc.client import Client
@@ -24,7 +24,7 @@ class Caller(Client):
         self,
         backend: SmallBackend,
         clock: Callable[[], float] = perf_counter,
-        arrival: ConnectionInfo = PLAIN,
+        arrival: ConnectionInfo = CLEARTEXT,
         origin: Origin = NO_ORIGIN,
         beside: "Caller | None" = None,
     ) -> None:
