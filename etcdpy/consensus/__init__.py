@@ -7,11 +7,11 @@ opaque bytes. It stores the log through `interfaces.Storage`, passes committed e
 
     driver      asyncio, the timer, the writer thread                performs I/O
     keepalive   heartbeats while a write is stalled                  prevents elections
-    confirmation  probes outside the core                            proves leadership
+    leadership_probe  heartbeats outside the core                    proves leadership
     pump        batch -> ordered actions                             orders the I/O
     core        inputs -> Ready; role x message -> handler           decides what to do
     election    replication    reads    membership    proposals      parts of the protocol
-    comparison  finds logs that conflict with the leader's           withdraws the member
+    log_conflicts  compares the log with the leader's                quarantines the member
     state       all fields, grouped by lifetime, with invariants
     log    terms    progress    quorum                               index and quorum arithmetic
     codec  interfaces  messages                                      encoding, interfaces, types
@@ -49,7 +49,7 @@ request, a granted pre-vote, and a vote request that the member ignores because 
 its leader within the election timeout. A message with a lower term is dropped, but an append,
 heartbeat or pre-vote gets a response that carries the current term. A message from a removed member
 gets the response `REMOVED`. A follower first compares an append, heartbeat, snapshot or read index
-with its log. If they conflict, it withdraws and ignores all further input.
+with its log. If they conflict, it is quarantined and ignores all further input.
 
 PROPOSE              The leader appends the entries if the message has its term and is not a
                      duplicate. Other roles drop it, so Raft never appends a proposal twice. (A

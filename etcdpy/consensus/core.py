@@ -4,8 +4,8 @@ This module dispatches each message by role and kind, handles messages from othe
 assembles the output. The handlers are in separate modules. The core is deterministic: it has no
 clock, I/O or concurrency, and its only randomness comes from the seeded source that it is given.
 
-In each round the pump calls `take` and `ready`, writes the Ready to disk, calls `persisted` and
-`take_committed`, applies the entries, and calls `applied_to`.
+In each round the pump calls `step_batch` and `ready`, writes the Ready to disk, calls `persisted`
+and `take_committed`, applies the entries, and calls `applied_to`.
 """
 
 from collections.abc import Callable, Collection, Mapping, Sequence
@@ -53,7 +53,7 @@ class Ready:
         self.soft_state: SoftState | None = None  # None if unchanged
         if _has_soft_state_changed(state):
             self.soft_state = state.reported_soft_state = SoftState(
-                state.leader_id, state.role, state.is_removed, state.withdrawal
+                state.leader_id, state.role, state.is_removed, state.quarantine
             )
         # False if only the commit index changed and no configuration change became committed. That
         # index need not be written, because a restarted member learns it again from the leader.
@@ -71,7 +71,7 @@ class Ready:
 
 
 def _has_soft_state_changed(state: State) -> bool:
-    current = (state.leader_id, state.role, state.is_removed, state.withdrawal)
+    current = (state.leader_id, state.role, state.is_removed, state.quarantine)
     return current != state.reported_soft_state
 
 
@@ -153,7 +153,7 @@ class Raft:
 
     # ---- input
 
-    def take(self, batch: Batch) -> None:
+    def step_batch(self, batch: Batch) -> None:
         """Process a batch of input. Input beyond the limits in RaftConfig is dropped and counted.
 
         Raises: FatalError if a message shows that a Raft invariant is broken.
@@ -163,10 +163,10 @@ class Raft:
         # the election timer before it can expire.
         for message in batch.messages:
             self.step(message)
-        if state.withdrawal is not None:
+        if state.quarantine is not None:
             return
         if batch.tick_count or batch.unreachable or batch.snapshot_reports or batch.entries_read:
-            self._take_reports_and_ticks(batch)
+            self._step_reports_and_ticks(batch)
         if batch.proposals:
             proposals.propose(state, batch.proposals)
         for change in batch.changes:
@@ -178,7 +178,7 @@ class Raft:
         if batch.must_campaign and not state.is_apply_stuck:
             election.campaign(state)
 
-    def _take_reports_and_ticks(self, batch: Batch) -> None:
+    def _step_reports_and_ticks(self, batch: Batch) -> None:
         state = self.state
         for member_id in batch.unreachable:
             replication.report_unreachable(state, member_id)
@@ -199,7 +199,7 @@ class Raft:
         Raises: FatalError if the message shows that a Raft invariant is broken.
         """
         state = self.state
-        if state.withdrawal is not None:
+        if state.quarantine is not None:
             return
         if message.to != state.id or message.sender == state.id:
             state.counters.messages_misdirected += 1

@@ -18,11 +18,11 @@ from etcdpy.base.error_texts import RAFT_INTERNAL, STOPPED, TOO_MANY, TOO_MANY_R
 from etcdpy.base.errors import EtcdError, FatalError
 from etcdpy.base.idle_time import IdleTime
 from etcdpy.base.loops import running_loop
-from etcdpy.consensus.confirmation import Confirmer
 from etcdpy.consensus.core import Raft
 from etcdpy.consensus.inbox import BATCH_PROPOSALS_MAX, EntriesRead, Inbox, SnapshotReport
 from etcdpy.consensus.interfaces import Applier, RandomSource, SnapshotInstaller, Storage, Transport
 from etcdpy.consensus.keepalive import Keepalive
+from etcdpy.consensus.leadership_probe import LeadershipProbe
 from etcdpy.consensus.log_reader import LogReader
 from etcdpy.consensus.membership import QUEUED_CHANGES_MAX
 from etcdpy.consensus.messages import (
@@ -97,7 +97,7 @@ class Driver:
         self._core = Raft(raft_config, storage, random_source)
         self._pump = Pump(self._core)
         self._keepalive = Keepalive(self._core.state)
-        self._confirmer = Confirmer(self._core.state, self._keepalive, transport.send)
+        self._leadership_probe = LeadershipProbe(self._core.state, self._keepalive, transport.send)
         self.status = Status(self._core)
         self._loop: asyncio.AbstractEventLoop | None = None
         self._writer: Writer | None = None
@@ -197,14 +197,14 @@ class Driver:
             self.schedule()
 
     def confirm_leader(self, reader: Reader) -> None:
-        """See `Confirmer.confirm`. Raises: EtcdError, also if the member has stopped."""
+        """See `LeadershipProbe.confirm`. Raises: EtcdError, also if the member has stopped."""
         if self._is_stopped or self._loop is None:
             raise self._rejection()
-        self._confirmer.confirm(reader, self._loop.call_soon)
+        self._leadership_probe.confirm(reader, self._loop.call_soon)
 
     def step(self, message: Message) -> None:
         """Queue a validated peer message, or drop it if the queue is full."""
-        is_taken = self._is_stopped or self._confirmer.take(message)
+        is_taken = self._is_stopped or self._leadership_probe.intercept(message)
         if not is_taken and len(self._inbox.messages) < MESSAGES_COUNT_MAX:
             self._inbox.messages.append(message)
             self.schedule()
@@ -277,7 +277,7 @@ class Driver:
         self._is_stopped = True
         if self._timer is not None:
             self._timer.cancel()
-        self._confirmer.fail(self._rejection())
+        self._leadership_probe.fail(self._rejection())
 
     def _rejection(self) -> EtcdError:
         if self._is_stopped:
@@ -305,7 +305,7 @@ class Driver:
             self._transport.send(messages)
         self._inbox.tick_count += 1
         self._timer = self._loop.call_later(self._tick_s, self._tick)
-        self._confirmer.tick()
+        self._leadership_probe.tick()
         self.schedule()
 
     def _run(self) -> None:

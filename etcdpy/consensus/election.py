@@ -15,7 +15,7 @@ majority with working disks can elect another. See `_check_quorum` and `_test_di
 Source: Raft (thesis), sections 4.2.3, 6.2, 9.6, 3.10.
 """
 
-from etcdpy.consensus import comparison, membership, replication, retention
+from etcdpy.consensus import log_conflicts, membership, replication, retention
 from etcdpy.consensus.messages import EntryKind, Message, MessageKind, Role
 from etcdpy.consensus.quorum import VoteResult, majority, vote_result
 from etcdpy.consensus.state import State
@@ -98,7 +98,7 @@ def may_campaign(state: State) -> bool:
         state.is_voter
         and not state.is_leader
         and not state.is_removed
-        and state.withdrawal is None
+        and state.quarantine is None
         and not membership.has_unapplied_change(state)
     )
 
@@ -237,8 +237,8 @@ def on_vote_response(state: State, message: Message) -> None:
     if is_pre_vote and not message.is_rejected and message.term != state.term + 1:
         return  # granted for an earlier campaign
     # Without a rolled-back disk, a candidate that lacks a committed entry cannot win anyway. With
-    # one, its victory would make the voters withdraw, although they may be a working majority.
-    evidence = "" if message.is_rejected else comparison.find_missing_commit(state.log, message)
+    # one, its victory would quarantine the voters, although they may be a working majority.
+    evidence = "" if message.is_rejected else log_conflicts.find_missing_commit(state.log, message)
     if evidence:
         state.ignored_conflict = (message.sender, evidence)
     state.votes.setdefault(message.sender, not (message.is_rejected or evidence))
@@ -260,8 +260,8 @@ def learn_commit(state: State, message: Message) -> None:
     log = state.log
     if message.commit <= log.commit or log.find_term(message.commit) != message.log_term:
         return
-    if comparison.find_second_leader(log, message.log_term, message.hint):
-        return  # not the same entry; a leader's messages will decide which member withdraws
+    if log_conflicts.find_second_leader(log, message.log_term, message.hint):
+        return  # not the same entry; a leader's messages will decide which one to quarantine
     log.commit_to(message.commit)
     is_campaigning = state.role in (Role.PRE_CANDIDATE, Role.CANDIDATE)
     if is_campaigning and membership.has_unapplied_change(state):

@@ -110,8 +110,8 @@ class Role(IntEnum):
     LEADER = 3
 
 
-class Withdrawal(NamedTuple):
-    """Why a member permanently stopped taking part in its cluster; see `comparison`."""
+class Quarantine(NamedTuple):
+    """Why a member permanently stopped taking part in its cluster; see `log_conflicts`."""
 
     is_rolled_back: bool  # it only lacks entries that it acknowledged; otherwise the logs conflict
     evidence: str
@@ -126,7 +126,7 @@ class SoftState(NamedTuple):
     # election timeout has passed, because peers that do not know yet still need its responses.
     is_removed: bool = False
     # The application must store this, and pass it in `RaftConfig` after a restart.
-    withdrawal: Withdrawal | None = None
+    quarantine: Quarantine | None = None
 
 
 class ReadState(NamedTuple):
@@ -149,7 +149,9 @@ class MessageKind(IntEnum):
     APPEND = 2
     APPEND_RESPONSE = 3  # index: last match; if is_rejected: the rejected index, hint, log_term
     # index, log_term: the receiver's last match; hint: value; commit; context: the read round
-    HEARTBEAT = 4  # a probe and its response (see `confirmation`) set is_rejected during a stall
+    HEARTBEAT = (
+        4  # a probe and its response (see `leadership_probe`) set is_rejected during a stall
+    )
     HEARTBEAT_RESPONSE = 5  # context; hint 1: to a probe
     PRE_VOTE = 6  # term: the proposed term; index, log_term: the sender's last entry
     PRE_VOTE_RESPONSE = 7  # is_rejected; commit; log_term: the term at `commit`; hint: value

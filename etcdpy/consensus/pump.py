@@ -146,7 +146,7 @@ class Pump:
         Raises: FatalError if a Raft invariant is broken.
         """
         assert self._persisting is None
-        self.core.take(batch)
+        self.core.step_batch(batch)
         ready = self.core.ready()
         actions: list[Action] = []
         if ready.soft_state is not None:

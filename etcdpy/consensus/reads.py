@@ -12,7 +12,7 @@ heartbeat response would. If that follower and the leader form a quorum, no roun
 Source: Raft (thesis), section 6.4.
 """
 
-from etcdpy.consensus import comparison
+from etcdpy.consensus import log_conflicts
 from etcdpy.consensus.messages import LEADER, Message, MessageKind, ReadState
 from etcdpy.consensus.quorum import majority
 from etcdpy.consensus.state import ReadRequest, ReadRound, State
@@ -145,8 +145,8 @@ def _release_own(state: State, context: int, index: int) -> None:
 def on_read_index_response(state: State, message: Message) -> None:
     """Handle the leader's response to this member's read request."""
     # The response can arrive before any append, when this member has applied other entries there.
-    evidence = comparison.find_conflict(state.log, message.index, message.term, message.hint)
-    if not comparison.rejects(state, message, evidence):
+    evidence = log_conflicts.find_conflict(state.log, message.index, message.term, message.hint)
+    if not log_conflicts.quarantine_if(state, message, evidence):
         _release_own(state, message.context, message.index)
 
 

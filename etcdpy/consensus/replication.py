@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from etcdpy.base.errors import FatalError
-from etcdpy.consensus import comparison, reads, retention, terms
+from etcdpy.consensus import log_conflicts, reads, retention, terms
 from etcdpy.consensus.messages import (
     APPEND,
     APPEND_RESPONSE,
@@ -266,7 +266,7 @@ def on_heartbeat_response(state: State, message: Message) -> None:
             is_check_due = is_new_tick or progress.state is not REPLICATE
             _send_appends(state, message.sender, progress, send_if_empty=is_check_due)
         elif is_new_tick and (progress.inflights.is_full or progress.is_probe_sent):
-            _send_check(state, message.sender, progress)
+            _send_empty_append(state, message.sender, progress)
     reads.acknowledge(state, message.sender, message.context)
 
 
@@ -275,7 +275,7 @@ def _is_probe_large(state: State, progress: Progress) -> bool:
     return progress.probe_bytes > state.config.append_bytes_max // _LARGE_PROBE_DIVISOR
 
 
-def _send_check(state: State, to: int, progress: Progress) -> None:
+def _send_empty_append(state: State, to: int, progress: Progress) -> None:
     """Send a paused member an empty append, whose response shows what became of the others."""
     log, previous = state.log, progress.next - 1
     term = log.find_term(previous)
@@ -345,8 +345,8 @@ def on_append(state: State, message: Message) -> None:
     if not accept_leader(state, message.sender):
         return
     log = state.log
-    evidence = comparison.find_append_conflict(log, message)
-    if evidence and comparison.rejects(state, message, evidence):
+    evidence = log_conflicts.find_append_conflict(log, message)
+    if evidence and log_conflicts.quarantine_if(state, message, evidence):
         return
     index, term, entries = message.index, message.log_term, message.entries
     if index < log.commit:
@@ -383,11 +383,11 @@ def on_heartbeat(state: State, message: Message) -> None:
         return
     log = state.log
     if message.log_term:
-        evidence = comparison.find_conflict(log, message.index, message.log_term, message.hint)
-        if comparison.rejects(state, message, evidence):
+        evidence = log_conflicts.find_conflict(log, message.index, message.log_term, message.hint)
+        if log_conflicts.quarantine_if(state, message, evidence):
             return
-    lost = comparison.find_lost_entries(log, message)
-    if comparison.rejects(state, message, lost, is_rolled_back=True):
+    lost = log_conflicts.find_lost_entries(log, message)
+    if log_conflicts.quarantine_if(state, message, lost, is_rolled_back=True):
         return
     # An older release names no entry to compare, and a rolled-back log may have other ones there.
     if message.log_term or log.find_term(message.commit) == state.term:
@@ -402,8 +402,8 @@ def on_snapshot(state: State, message: Message) -> None:
     meta = message.snapshot
     assert meta is not None
     starts = terms.from_entries(message.entries)
-    evidence = comparison.find_snapshot_conflict(state.log, meta, starts)
-    if comparison.rejects(state, message, evidence):
+    evidence = log_conflicts.find_snapshot_conflict(state.log, meta, starts)
+    if log_conflicts.quarantine_if(state, message, evidence):
         return
     _maybe_restore(state, meta, starts)
     _respond(state, message, meta.index)

@@ -23,12 +23,12 @@ from etcdpy.consensus.messages import (
     HardState,
     Message,
     MessageKind,
+    Quarantine,
     ReadState,
     Role,
     SnapshotMeta,
     SnapshotRequest,
     SoftState,
-    Withdrawal,
     make_message,
 )
 from etcdpy.consensus.progress import Inflights, Progress, ProgressState
@@ -63,7 +63,7 @@ class RaftConfig:
     apply_bytes_max: int = 4 << 20
     removed: Collection[int] = ()  # IDs of the members removed before this start
     term_starts: Sequence[TermStart] = ()  # the term history that the newest snapshot stores
-    withdrawal: Withdrawal | None = None  # as reported before this start
+    quarantine: Quarantine | None = None  # as reported before this start
     # Returns the data of this member's first entry as a leader. It must differ from that of any
     # other member or start, or be empty while the cluster's feature level is below 6.
     first_entry: Callable[[], bytes] | None = None
@@ -120,7 +120,7 @@ class Counters:
 
 @dataclass(slots=True, eq=False, repr=False)
 class Sightings:
-    """What `confirmation` has seen of the peers and the disk, even while the core is blocked.
+    """What `leadership_probe` has seen of the peers and the disk, even while the core is blocked.
 
     Raft's safety depends on none of this. A leader is given as its term and ID, or as (0, 0).
     """
@@ -165,8 +165,8 @@ class State:
         self.learners: tuple[int, ...] = meta.conf.learners  # ascending, none also a voter
         self.removed: set[int] = set(self.config.removed)  # ids are never used again
         self.is_removed = self.id in self.removed
-        self.withdrawal = self.config.withdrawal  # once set, the core ignores all input
-        # The last peer whose log did not match without causing a withdrawal, and the evidence.
+        self.quarantine = self.config.quarantine  # once set, the core ignores all input
+        # The last peer whose log did not match without causing a quarantine, and the evidence.
         self.ignored_conflict: tuple[int, str] | None = None
         self.shared_index = 0  # removed members may have applied entries up to this index
         # Configuration changes handed out but not yet applied, in ascending order of index.

@@ -8,12 +8,12 @@ import sys
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from etcdpy.consensus.comparison import find_missing
 from etcdpy.consensus.core import Raft
 from etcdpy.consensus.election import timeout_ticks
+from etcdpy.consensus.log_conflicts import find_missing
 from etcdpy.consensus.log_room import LogRoom
 from etcdpy.consensus.membership import has_unapplied_change
-from etcdpy.consensus.messages import ConfState, Entry, Role, Withdrawal
+from etcdpy.consensus.messages import ConfState, Entry, Quarantine, Role
 from etcdpy.consensus.progress import Progress
 from etcdpy.consensus.reads import is_current
 from etcdpy.consensus.state import Counters
@@ -99,15 +99,15 @@ class Status:
         return self._state.is_apply_stuck
 
     @property
-    def withdrawal(self) -> Withdrawal | None:
+    def quarantine(self) -> Quarantine | None:
         """Why this member no longer takes part in the cluster, or None if it does."""
-        return self._state.withdrawal
+        return self._state.quarantine
 
     @property
     def ignored_conflict(self) -> tuple[int, str] | None:
         """A peer whose log does not match, and the evidence, while no known member leads."""
         state = self._state
-        is_decided = state.withdrawal is not None or state.is_member(state.leader_id)
+        is_decided = state.quarantine is not None or state.is_member(state.leader_id)
         return None if is_decided else state.ignored_conflict
 
     def applied_terms(self) -> list[TermStart]:

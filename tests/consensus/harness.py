@@ -22,10 +22,10 @@ from etcdpy.consensus.messages import (
     HardState,
     Message,
     MessageKind,
+    Quarantine,
     SnapshotMeta,
     SnapshotRequest,
     SoftState,
-    Withdrawal,
 )
 from etcdpy.consensus.pump import (
     Action,
@@ -64,7 +64,7 @@ class MemoryStorage:
         self.evicted = 0  # the last index that is no longer in memory
         self.applied = meta.index
         self.term_starts: list[TermStart] = []  # as the snapshot stores them
-        self.withdrawal: Withdrawal | None = None
+        self.quarantine: Quarantine | None = None
 
     def reopened(self) -> "MemoryStorage":
         """Return the storage as a restart finds it, with only the durable state."""
@@ -72,7 +72,7 @@ class MemoryStorage:
         storage = MemoryStorage(self.hard_state, self.meta, kept)
         storage.frames = self.frames
         storage.evicted = self.evicted
-        storage.term_starts, storage.withdrawal = self.term_starts, self.withdrawal
+        storage.term_starts, storage.quarantine = self.term_starts, self.quarantine
         return storage
 
     def initial_state(self) -> tuple[HardState, SnapshotMeta]:
@@ -216,8 +216,8 @@ class Member:
     def restart(self) -> None:
         """Crash, and restart from the durable state."""
         self.storage = self.storage.reopened()
-        starts, withdrawal = self.storage.term_starts, self.storage.withdrawal
-        config = replace(self.config, term_starts=starts, withdrawal=withdrawal)
+        starts, quarantine = self.storage.term_starts, self.storage.quarantine
+        config = replace(self.config, term_starts=starts, quarantine=quarantine)
         self.core = Raft(config, self.storage, random.Random(self.seed))
         self.pump = Pump(self.core)
         self.applied = [entry for entry in self.applied if entry.index <= self.storage.meta.index]
@@ -273,7 +273,7 @@ class Member:
         else:
             assert isinstance(action, SoftState)
             self.soft_states.append(action)
-            self.storage.withdrawal = action.withdrawal
+            self.storage.quarantine = action.quarantine
         return ()
 
     def _apply(self, entries: Sequence[Entry]) -> Sequence[Action]:
@@ -369,7 +369,7 @@ class Cluster:
 
     def elect(self, member_id: int) -> None:
         member = self.members[member_id]
-        member.core.take(Batch(must_campaign=True))
+        member.core.step_batch(Batch(must_campaign=True))
         member.run()
         self.settle()
         assert member.state.is_leader

@@ -199,7 +199,7 @@ def both_sides(directory: Path) -> None:
     leader = sides[1]
     for side in sides.values():
         side.receive(())
-    leader.pump.core.take(Batch(must_campaign=True))
+    leader.pump.core.step_batch(Batch(must_campaign=True))
     leader.receive(())
     settle(sides)
     assert leader.pump.core.state.is_leader

@@ -104,7 +104,7 @@ def test_a_member_with_a_pending_snapshot_does_not_campaign() -> None:
     pump = Pump(core)
     meta = SnapshotMeta(9, 3, ConfState((1, 2, 3), ()))
     pump.begin(Batch(messages=[Message(MessageKind.SNAPSHOT, 1, 2, 3, snapshot=meta)]))
-    core.take(Batch(must_campaign=True))
+    core.step_batch(Batch(must_campaign=True))
     assert core.state.role is Role.FOLLOWER
 
 
@@ -113,7 +113,7 @@ def test_pending_reads_are_limited() -> None:
     member.run(Batch(reads=[1, 2, 3]))
     assert member.state.counters.reads_dropped == 1
     cluster = Cluster.of(5, RaftConfig(1, reads_count_max=2))
-    cluster[1].core.take(Batch(must_campaign=True))
+    cluster[1].core.step_batch(Batch(must_campaign=True))
     cluster[1].run()
     cluster.settle()
     request = [Message(MessageKind.READ_INDEX, 1, 2, 2, context=n) for n in (5, 6, 7)]
@@ -179,7 +179,7 @@ def test_a_learned_commit_must_match_the_entry_in_the_log() -> None:
 
 def test_a_candidate_keeps_campaigning_after_a_learned_commit_without_a_change() -> None:
     member = Member(RaftConfig(1), with_log([2, 2], (1, 2, 3, 4, 5)))
-    member.core.take(Batch(must_campaign=True))
+    member.core.step_batch(Batch(must_campaign=True))
     member.run()
     member.step(Message(MessageKind.PRE_VOTE_RESPONSE, 1, 3, 2, 0, 2, 3, is_rejected=True))
     assert (member.state.log.commit, member.state.role) == (3, Role.PRE_CANDIDATE)

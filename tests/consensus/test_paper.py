@@ -33,7 +33,7 @@ def leader(*terms: int, voters: tuple[int, ...] = (1, 2, 3)) -> Member:
     """Return member 1 as the leader of the term after the last one in its log."""
     member = Member(RaftConfig(1), with_log(terms, voters))
     member.run()
-    member.core.take(Batch(must_campaign=True))
+    member.core.step_batch(Batch(must_campaign=True))
     member.run()
     term = member.state.term + 1
     member.step(*[Message(KIND.PRE_VOTE_RESPONSE, 1, other, term) for other in voters[1:]])
@@ -54,7 +54,7 @@ def kinds(messages: list[Message]) -> list[MessageKind]:
 def test_5_1_a_server_that_sees_a_larger_term_updates_its_own(role: Role) -> None:
     member = leader(2) if role is Role.LEADER else follower(2)
     if role in (Role.PRE_CANDIDATE, Role.CANDIDATE):
-        member.core.take(Batch(must_campaign=True))
+        member.core.step_batch(Batch(must_campaign=True))
         member.run()
     if role is Role.CANDIDATE:
         member.step(Message(KIND.PRE_VOTE_RESPONSE, 1, 2, 3))
@@ -119,7 +119,7 @@ def test_5_2_a_follower_that_receives_nothing_begins_an_election() -> None:
 
 def test_5_2_a_candidate_increments_its_term_votes_for_itself_and_asks_all_others() -> None:
     member = follower(2)
-    member.core.take(Batch(must_campaign=True))
+    member.core.step_batch(Batch(must_campaign=True))
     member.run()
     member.take_sent()
     sent = member.step(Message(KIND.PRE_VOTE_RESPONSE, 1, 2, 3))
@@ -137,7 +137,7 @@ def test_5_2_votes_of_a_majority_for_the_same_term_make_a_leader(
     voters = tuple(range(1, size + 1))
     member = Member(RaftConfig(1), with_log([2], voters))
     member.run()
-    member.core.take(Batch(must_campaign=True))
+    member.core.step_batch(Batch(must_campaign=True))
     member.run()
     member.step(*[Message(KIND.PRE_VOTE_RESPONSE, 1, other, 3) for other in voters[1:]])
     member.step(*[Message(KIND.VOTE_RESPONSE, 1, other, 3) for other in voters[1 : granted + 1]])
@@ -146,7 +146,7 @@ def test_5_2_votes_of_a_majority_for_the_same_term_make_a_leader(
 
 def test_5_2_votes_of_another_term_or_of_unknown_peers_do_not_count() -> None:
     member = follower(2)
-    member.core.take(Batch(must_campaign=True))
+    member.core.step_batch(Batch(must_campaign=True))
     member.run()
     member.step(Message(KIND.PRE_VOTE_RESPONSE, 1, 2, 3))
     member.step(Message(KIND.VOTE_RESPONSE, 1, 2, 2), Message(KIND.VOTE_RESPONSE, 1, 9, 3))
@@ -164,7 +164,7 @@ def test_5_2_each_server_votes_for_one_candidate_in_a_term_first_come_first_serv
 
 def test_5_2_a_candidate_follows_a_leader_of_its_own_term() -> None:
     member = follower(2)
-    member.core.take(Batch(must_campaign=True))
+    member.core.step_batch(Batch(must_campaign=True))
     member.run()
     member.step(Message(KIND.PRE_VOTE_RESPONSE, 1, 2, 3))
     member.step(Message(KIND.APPEND, 1, 3, 3, index=2, log_term=2))
@@ -173,7 +173,7 @@ def test_5_2_a_candidate_follows_a_leader_of_its_own_term() -> None:
 
 def test_5_2_a_candidate_ignores_a_leader_of_an_earlier_term() -> None:
     member = follower(2)
-    member.core.take(Batch(must_campaign=True))
+    member.core.step_batch(Batch(must_campaign=True))
     member.run()
     member.step(Message(KIND.PRE_VOTE_RESPONSE, 1, 2, 3))
     member.step(Message(KIND.APPEND, 1, 3, 2, index=2, log_term=2))
@@ -182,7 +182,7 @@ def test_5_2_a_candidate_ignores_a_leader_of_an_earlier_term() -> None:
 
 def test_5_2_a_candidate_without_a_majority_tries_again_in_a_new_term() -> None:
     member = follower(2)
-    member.core.take(Batch(must_campaign=True))
+    member.core.step_batch(Batch(must_campaign=True))
     member.run()
     member.step(Message(KIND.PRE_VOTE_RESPONSE, 1, 2, 3))
     assert member.state.term == 3
@@ -340,7 +340,7 @@ def test_5_3_a_conflicting_term_costs_one_rejection_not_one_per_entry() -> None:
     cluster = Cluster(
         {1: with_log([2] + [5] * 40, (1, 2), term=5), 2: with_log([2] + [3] * 50, (1, 2), term=5)}
     )
-    cluster[1].core.take(Batch(must_campaign=True))
+    cluster[1].core.step_batch(Batch(must_campaign=True))
     cluster[1].run()
     rejections = 0
     for _ in range(20):
@@ -374,7 +374,7 @@ def test_5_4_1_a_voter_denies_its_vote_if_its_own_log_is_more_up_to_date(
 
 def test_5_4_1_a_vote_request_includes_the_candidates_last_entry() -> None:
     member = follower(2, 2, 4)
-    member.core.take(Batch(must_campaign=True))
+    member.core.step_batch(Batch(must_campaign=True))
     member.run()
     assert {(m.index, m.log_term) for m in member.take_sent()} == {(4, 4)}
 

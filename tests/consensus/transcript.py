@@ -361,7 +361,7 @@ class Stage:
                 f" leader={state.leader_id} log={log.first_index}..{log.last_index}"
                 f" commit={log.commit} applied={log.applied} {_conf(state.conf)}"
                 + (" removed" if state.is_removed else "")
-                + (" withdrawn" if state.withdrawal else "")
+                + (" quarantined" if state.quarantine else "")
             )
 
     def do_log(self, words: list[str], options: dict[str, str]) -> None:
@@ -431,9 +431,9 @@ def describe(action: Action) -> Iterator[str]:
 
 def _soft_state(soft_state: SoftState) -> str:
     removed = " removed" if soft_state.is_removed else ""
-    if soft_state.withdrawal is not None:
-        is_rolled_back, evidence = soft_state.withdrawal
-        return f"{'is rolled back' if is_rolled_back else 'withdraws'}: {evidence}"
+    if soft_state.quarantine is not None:
+        is_rolled_back, evidence = soft_state.quarantine
+        return f"{'is rolled back' if is_rolled_back else 'is quarantined'}: {evidence}"
     return f"is {soft_state.role.name} leader={soft_state.leader_id}{removed}"
 
 

@@ -8,7 +8,7 @@ under test.
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from etcdpy.consensus.messages import Entry, Message, MessageKind, SnapshotMeta, Withdrawal
+from etcdpy.consensus.messages import Entry, Message, MessageKind, Quarantine, SnapshotMeta
 from etcdpy.consensus.pump import Install
 from tests.simulation.member import SimulatedMember
 from tests.simulation.violation import Violation
@@ -16,8 +16,8 @@ from tests.simulation.violation import Violation
 COMPARED = "a member acknowledges only entries that it has"
 COMMITTED = "a follower commits only what a leader has committed"
 KEPT = "a member never replaces what it has committed"
-SILENT = "a withdrawn member sends nothing and keeps its log"
-JUSTIFIED = "a member withdraws only from a fork or after its own rollback"
+SILENT = "a quarantined member sends nothing and keeps its log"
+JUSTIFIED = "a member is quarantined only from a fork or after its own rollback"
 DETECTED = "a rollback that a running leader has observed is detected"
 UNOBSERVED = "the log forks only through the vote of a rolled-back member"
 
@@ -25,9 +25,9 @@ UNOBSERVED = "the log forks only through the vote of a rolled-back member"
 Path = list[int]
 
 
-class _Withdrawn(NamedTuple):
+class _Quarantined(NamedTuple):
     path: Path
-    member: SimulatedMember  # the boot that withdrew, which may still finish its batch
+    member: SimulatedMember  # the boot that was quarantined, which may still finish its batch
 
 
 class ForkChecker:
@@ -35,7 +35,7 @@ class ForkChecker:
 
     def __init__(self) -> None:
         self.paths: dict[int, Path] = {}  # by member: what is on its disk
-        self.withdrawn_ids: dict[int, _Withdrawn] = {}
+        self.quarantined_ids: dict[int, _Quarantined] = {}
         self._nodes: dict[tuple[int, int, bytes], int] = {}  # (parent, term, data) -> node
         self._committed: dict[int, tuple[int, int]] = {}  # node -> its index, and in which term
         self._commits: dict[int, Path] = {}  # by member: what it knows to be committed
@@ -148,29 +148,29 @@ class ForkChecker:
             raise Violation(UNOBSERVED, "no rolled-back member has voted")
         return is_forked
 
-    def withdrawn(self, member: SimulatedMember, withdrawal: Withdrawal | None) -> None:
-        """Check the withdrawal in a member's new soft state, if there is one."""
-        if withdrawal is None or member.id in self.withdrawn_ids:
+    def quarantined(self, member: SimulatedMember, quarantine: Quarantine | None) -> None:
+        """Check the quarantine in a member's new soft state, if there is one."""
+        if quarantine is None or member.id in self.quarantined_ids:
             return
-        if not (member.id in self._rolled_back if withdrawal.is_rolled_back else self.is_forked()):
-            raise Violation(JUSTIFIED, f"{member.id}: {withdrawal.evidence}")
-        self.withdrawn_ids[member.id] = _Withdrawn(self.path_in_memory(member), member)
+        if not (member.id in self._rolled_back if quarantine.is_rolled_back else self.is_forked()):
+            raise Violation(JUSTIFIED, f"{member.id}: {quarantine.evidence}")
+        self.quarantined_ids[member.id] = _Quarantined(self.path_in_memory(member), member)
 
     def _check_kept(self, member: SimulatedMember) -> None:
-        withdrawn = self.withdrawn_ids.get(member.id)
-        if withdrawn is None:
+        quarantined = self.quarantined_ids.get(member.id)
+        if quarantined is None:
             return
-        if member.core.state.withdrawal is None:
-            raise Violation(SILENT, f"{member.id} has forgotten its withdrawal")
-        if member is withdrawn.member and self.path_in_memory(member) != withdrawn.path:
+        if member.core.state.quarantine is None:
+            raise Violation(SILENT, f"{member.id} has forgotten its quarantine")
+        if member is quarantined.member and self.path_in_memory(member) != quarantined.path:
             raise Violation(SILENT, f"{member.id} has changed its log")
 
     # ---- messages
 
     def sending(self, member: SimulatedMember, messages: Sequence[Message]) -> None:
         """Check what `messages` claim."""
-        withdrawn = self.withdrawn_ids.get(member.id)
-        if withdrawn is not None and member is not withdrawn.member:
+        quarantined = self.quarantined_ids.get(member.id)
+        if quarantined is not None and member is not quarantined.member:
             raise Violation(SILENT, f"{member.id} sent {messages[0]}")
         is_stalled = member.writing is not None  # keepalive messages claim nothing
         for message in messages:

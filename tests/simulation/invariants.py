@@ -14,8 +14,8 @@ from etcdpy.consensus.messages import (
     Entry,
     Message,
     MessageKind,
+    Quarantine,
     Role,
-    Withdrawal,
 )
 from etcdpy.consensus.pump import Install
 from etcdpy.store.storage import Storage
@@ -35,7 +35,7 @@ PERSIST_FIRST = "nothing is promised before it is on disk"
 ONE_VOTE = "one vote per term"
 MONOTONIC = "durable state never goes back"
 CONF_DURABLE = "an effective configuration change survives a restart"
-NO_WITHDRAWAL = "no member withdraws unless a disk was rolled back"
+NO_QUARANTINE = "no member is quarantined unless a disk was rolled back"
 CATCHING_UP = "replication continues after a snapshot"
 
 #: How many snapshots a member may receive with no entry in between. If it is isolated for long
@@ -222,10 +222,10 @@ class InvariantChecker:
                 CONF_DURABLE, f"{member.id} uses the change at {index} with {hard_state} on disk"
             )
 
-    def withdrawn(self, member: SimulatedMember, withdrawal: Withdrawal | None) -> None:
-        """Check the withdrawal in a member's new soft state, if there is one."""
-        if withdrawal is not None:
-            raise Violation(NO_WITHDRAWAL, f"{member.id}: {withdrawal.evidence}")
+    def quarantined(self, member: SimulatedMember, quarantine: Quarantine | None) -> None:
+        """Check the quarantine in a member's new soft state, if there is one."""
+        if quarantine is not None:
+            raise Violation(NO_QUARANTINE, f"{member.id}: {quarantine.evidence}")
 
     # ---- leaders
 

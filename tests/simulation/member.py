@@ -53,7 +53,7 @@ from etcdpy.server.bootstrap.bootstrap import InitialState
 from etcdpy.server.engine.legacy import limit_level
 from etcdpy.server.replica.state import ReplicatedState, StateCallbacks, StateSettings
 from etcdpy.server.v3.backend import TimeSettings
-from etcdpy.store.markers.quarantine_marker import find_withdrawal
+from etcdpy.store.markers.quarantine_marker import find_quarantine
 from etcdpy.tree import stored_membership
 from etcdpy.tree.command import Command, CommandKind, encode
 from etcdpy.tree.machine import NUMBER as TREE
@@ -133,7 +133,7 @@ class SimulatedMember:
             apply_count_max=profile.apply_count_max,
             removed=stored_membership.removed_ids(self.tree),
             term_starts=start.states.get(term_rows.NUMBER, ()),
-            withdrawal=find_withdrawal(self.data_dir),
+            quarantine=find_quarantine(self.data_dir),
             first_entry=self.applier.first_entry,
         )
         start.states.clear()  # or they would stay in memory after a snapshot has replaced them

@@ -12,7 +12,7 @@ from typing import NamedTuple
 from etcdpy.base.levels import DISK_SAFETY, LATEST
 from etcdpy.consensus.messages import Entry, SnapshotRequest, SoftState
 from etcdpy.consensus.quorum import majority
-from etcdpy.store.markers.quarantine_marker import write_withdrawal
+from etcdpy.store.markers.quarantine_marker import write_quarantine
 from etcdpy.tree.command import Command, CommandKind
 from tests.simulation.disk import Sent
 from tests.simulation.forks import ForkChecker, Path
@@ -25,7 +25,7 @@ from tests.simulation.violation import Violation
 from tests.simulation.world import World
 from tests.store.simulated_files import SimulatedFiles
 
-RECOVERS = "after healing, every member catches up or withdraws, if a quorum agrees"
+RECOVERS = "after healing, every member catches up or is quarantined, if a quorum agrees"
 TIMEOUT_ELECTIONS = 100
 ACTION_COUNT = 240
 ELECTION_MS = 80
@@ -110,12 +110,12 @@ class RollbackWorld(World):
             super()._snapshot_arrives(what)
 
     def soft_state_changed(self, member: SimulatedMember, soft_state: SoftState) -> None:
-        """Store a withdrawal, as `WithdrawalHandler` does. The member keeps running either way."""
-        withdrawal = soft_state.withdrawal
-        if withdrawal is not None and member.id not in self.forks.withdrawn_ids:
-            self.note(f"withdrawn {member.id} {withdrawal.evidence}")
-            self.count(f"rollbacks: {'detected' if withdrawal.is_rolled_back else 'conflicts'}")
-            write_withdrawal(member.data_dir, withdrawal)
+        """Store a quarantine, as `QuarantineHandler` does. The member keeps running either way."""
+        quarantine = soft_state.quarantine
+        if quarantine is not None and member.id not in self.forks.quarantined_ids:
+            self.note(f"quarantined {member.id} {quarantine.evidence}")
+            self.count(f"rollbacks: {'detected' if quarantine.is_rolled_back else 'conflicts'}")
+            write_quarantine(member.data_dir, quarantine)
         super().soft_state_changed(member, soft_state)
 
     def is_protected(self) -> bool:
@@ -125,11 +125,11 @@ class RollbackWorld(World):
         return self._is_protected
 
     def finish(self) -> None:
-        """Heal, and wait until each member has either withdrawn or caught up."""
+        """Heal, and wait until each member is quarantined or has caught up."""
         self.heal()
         for _ in range(TIMEOUT_ELECTIONS):
             self.scheduler.run_until(self.scheduler.now + ELECTION_MS * MS)
-            left = [one for one in self.alive() if one.id not in self.forks.withdrawn_ids]
+            left = [one for one in self.alive() if one.id not in self.forks.quarantined_ids]
             votes = [sum(self.forks.would_elect(voter, one) for voter in left) for one in left]
             if max(votes, default=0) < majority(len(self.by_id)) or self._have_converged(left):
                 if self.forks.is_forked():
@@ -179,12 +179,12 @@ def copy_disk(world: World, action: Action) -> None:
 
 
 def roll_back(world: World, action: Action) -> None:
-    """Handle ROLL_BACK: restart from a copy of the disk, unless the member has withdrawn."""
+    """Handle ROLL_BACK: restart from a copy of the disk, unless the member is quarantined."""
     assert isinstance(world, RollbackWorld)
     machine = world.machine_at(action.a)
     member_id = machine.member_id
     copies = world.copies.get(member_id)
-    if not copies or member_id in world.forks.withdrawn_ids:
+    if not copies or member_id in world.forks.quarantined_ids:
         return
     world.count("rollbacks")
     world.end(machine, is_power_lost=False, is_in_write=False)

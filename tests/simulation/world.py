@@ -474,7 +474,7 @@ class World:
 
     def soft_state_changed(self, member: SimulatedMember, soft_state: SoftState) -> None:
         self.note(f"soft {member.id} {soft_state.role} {soft_state.leader_id}")
-        self.checker.withdrawn(member, soft_state.withdrawal)
+        self.checker.quarantined(member, soft_state.quarantine)
         if member.is_leader:
             self.count("elections won")
         if soft_state.is_removed:

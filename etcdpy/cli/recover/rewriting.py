@@ -26,7 +26,7 @@ from etcdpy.store.directory.datadir import DataDir
 from etcdpy.store.disk.files import fatal_on_os_error
 from etcdpy.store.engine.writing import write_queue
 from etcdpy.store.markers.peer_records import AdmissionState
-from etcdpy.store.markers.quarantine_marker import remove_withdrawal
+from etcdpy.store.markers.quarantine_marker import remove_quarantine
 from etcdpy.store.repair.set_aside import keep_set_aside
 from etcdpy.store.wal.writer import Limits
 from etcdpy.tree import stored_membership
@@ -84,13 +84,13 @@ def rewrite(data_dir: DataDir, unique_stores: Sequence[str], *, keeps_places: bo
         stored_membership.record_bumped_revision(tree, result.new_revision)
         keep_set_aside(data_dir.files, data_dir.layout)
         _install(start, replayer, forced.hard_state)
-    # Last, because the withdrawal must stay if the old log does.
+    # Last, because the quarantine must stay if the old log does.
     with fatal_on_os_error("record the member's admission in", data_dir.path):
         # The former peers' logs now fork from this one, so none may provide a snapshot.
         records = start.bindings.records
         start.bindings.records = records._replace(admission=AdmissionState.ADMITTED, stores={})
         start.bindings.save()
-    remove_withdrawal(data_dir)
+    remove_quarantine(data_dir)
     return result
 
 

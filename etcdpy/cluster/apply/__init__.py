@@ -9,7 +9,7 @@ This package does not know what they store.
     linearizer          makes reads wait until all acknowledged writes are applied
     level               the cluster's feature level, which determines the allowed commands
     level_upgrade       raises the feature level; `data_format` updates the data directory
-    withdrawal          takes the member out of service when its log conflicts with the leader's
+    quarantine          takes the member out of service when its log conflicts with the leader's
 
 A write passes through `Proposer.propose`, consensus and `EntryApplier.apply`. The state machine's
 `apply` returns a result or UNFINISHED. The result goes to `Outcome.set_result`, and watchers are

@@ -38,7 +38,7 @@ class View(NamedTuple):
 
     members: Sequence[Member]  # as applied, or else the initial members
     is_blank: bool
-    may_be_stale: bool = False  # the member has an unapplied change, or has withdrawn
+    may_be_stale: bool = False  # the member has an unapplied change, or is quarantined
 
 
 def is_blank(term: int, state: AdmissionState) -> bool:

@@ -136,7 +136,7 @@ class Surveyor:
             last_term=start.storage.term(last_index),
             last_index=last_index,
             has_data=is_admitted and any(one.id == start.member_id for one in members),
-            is_withdrawn=status.withdrawal is not None,
+            is_withdrawn=status.quarantine is not None,
             is_diverged=self._is_diverged(),
             leads_quorum=status.leader_id == start.member_id and has_quorum,
             is_recovering=self._is_recovering,

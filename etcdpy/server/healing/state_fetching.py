@@ -19,7 +19,7 @@ from etcdpy.base.errors import ConfigError, NoSpaceError, PeerError
 from etcdpy.base.levels import SELF_HEALING
 from etcdpy.base.loops import running_loop, sleep, to_thread
 from etcdpy.base.versions import PEER_VERSION
-from etcdpy.cluster.apply.withdrawal import describe
+from etcdpy.cluster.apply.quarantine import describe
 from etcdpy.cluster.peers.client import PeerClient
 from etcdpy.cluster.peers.protocol import Cause, Identity, PeerConnectionError, PeerLimits
 from etcdpy.cluster.peers.snapshot_pull import pulling
@@ -27,7 +27,7 @@ from etcdpy.cluster.peers.snapshot_stream import IncomingSnapshot
 from etcdpy.cluster.snapshots.receiving import ReceivedFile
 from etcdpy.cluster.snapshots.restoring import restore
 from etcdpy.consensus import terms
-from etcdpy.consensus.messages import Message, SnapshotMeta, Withdrawal
+from etcdpy.consensus.messages import Message, Quarantine, SnapshotMeta
 from etcdpy.http.tls.contexts import ClientTls
 from etcdpy.server.bootstrap import bootstrap
 from etcdpy.server.engine.transfer import IncomingVersions
@@ -40,7 +40,7 @@ from etcdpy.store.directory.datadir import DataDir
 from etcdpy.store.disk.files import ROOM_BYTES_MIN, fatal_on_os_error
 from etcdpy.store.markers.diverged_marker import unmark_diverged
 from etcdpy.store.markers.peer_records import read_records
-from etcdpy.store.markers.quarantine_marker import find_withdrawal, write_withdrawal
+from etcdpy.store.markers.quarantine_marker import find_quarantine, write_quarantine
 from etcdpy.store.markers.rebuild_marker import Rebuild, find_rebuild, remove_rebuild, write_rebuild
 from etcdpy.store.repair.kept_log import KeptLog
 from etcdpy.store.snapshots.file_format import FORMAT_VERSION
@@ -88,8 +88,8 @@ class StateFetcher:
             raise NoDonorError(f"that needs feature level {SELF_HEALING} on all members")
         if records is None or not records.stores:
             raise NoDonorError("this member knows no peer")
-        if withdrawal := find_withdrawal(data_dir):
-            raise NoDonorError(describe(withdrawal))
+        if quarantine := find_quarantine(data_dir):
+            raise NoDonorError(describe(quarantine))
         try:
             self._log = KeptLog(data_dir)
         except DamagedStoreError as error:
@@ -181,9 +181,9 @@ class StateFetcher:
             return
         for error in errors:
             if isinstance(error, _ConflictError):  # this also rules out an automatic replacement
-                withdrawal = Withdrawal(False, str(error))
-                write_withdrawal(self._data_dir, withdrawal)
-                raise NoDonorError(describe(withdrawal))
+                quarantine = Quarantine(False, str(error))
+                write_quarantine(self._data_dir, quarantine)
+                raise NoDonorError(describe(quarantine))
         raise NoDonorError(reasons)
 
     async def _fetch(self, client: PeerClient, url: str) -> Message:

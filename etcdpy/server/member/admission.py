@@ -261,7 +261,7 @@ class Admitter:
         return admission.View(
             self._cluster.members or self._founders,
             admission.is_blank(status.term, self._bindings.records.admission),
-            status.has_unapplied_change or status.withdrawal is not None,
+            status.has_unapplied_change or status.quarantine is not None,
         )
 
     def _on_claim(self, claim: Handshake) -> Report:

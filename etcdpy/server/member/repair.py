@@ -55,7 +55,7 @@ from etcdpy.store.directory.layout import MEMBER_NAME, Layout, has_store
 from etcdpy.store.disk.files import ROOM_BYTES_MIN, Files
 from etcdpy.store.markers.former_cluster import remember_cluster, remembers_cluster
 from etcdpy.store.markers.peer_records import AdmissionState
-from etcdpy.store.markers.quarantine_marker import find_withdrawal, has_conflict
+from etcdpy.store.markers.quarantine_marker import find_quarantine, has_conflict
 from etcdpy.store.markers.rebuild_marker import Rebuild, write_rebuild
 from etcdpy.store.repair import set_aside
 from etcdpy.tree.lost_stores import label_of
@@ -243,9 +243,9 @@ def _make_guard(config: Config) -> "BackupGuard | None":
 
 
 def _check_not_rolled_back(config: Config, start: InitialState) -> None:
-    withdrawal = find_withdrawal(start.data_dir)
-    if withdrawal is not None and withdrawal.is_rolled_back and not config.force_new_cluster:
-        raise RolledBackError(withdrawal.evidence)
+    quarantine = find_quarantine(start.data_dir)
+    if quarantine is not None and quarantine.is_rolled_back and not config.force_new_cluster:
+        raise RolledBackError(quarantine.evidence)
 
 
 def layout_of(config: Config) -> Layout:

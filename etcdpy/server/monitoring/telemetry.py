@@ -78,7 +78,7 @@ class Telemetry:
 
     async def hash_kv(self, revision: int) -> Mapping[str, int]:
         # Its history is known to differ, and an alarm would only stop the others' writes.
-        if self.sources.raft.withdrawal is not None:
+        if self.sources.raft.quarantine is not None:
             raise EtcdError(RAFT_INTERNAL, b"etcdserver: this member has withdrawn")
         checksum = await compute_checksum(self.sources.kv_machine, revision)
         return {"hash": checksum.value, "compact_revision": checksum.compacted}

@@ -29,7 +29,7 @@ from etcdpy.cluster.apply.level import NUMBER as LEVEL_MACHINE
 from etcdpy.cluster.apply.level import encode_no_op
 from etcdpy.cluster.apply.linearizer import Linearizer
 from etcdpy.cluster.apply.proposer import Proposer
-from etcdpy.cluster.apply.withdrawal import WithdrawalHandler
+from etcdpy.cluster.apply.quarantine import QuarantineHandler
 from etcdpy.cluster.apply.write_queue import WriteQueue
 from etcdpy.cluster.membership import conf_changes
 from etcdpy.cluster.membership.clocks import WallClock
@@ -123,7 +123,7 @@ class Replica:
         self.transport = self._make_transport(config, start, tls)
         self.transport.on_fatal = fail
         self.level.on_upgraded = self.transport.require_level
-        self._withdrawal = WithdrawalHandler(
+        self._quarantine = QuarantineHandler(
             start.data_dir, is_forced=start.is_forced, condition=self.condition, fail=fail
         )
         self.driver = self._make_driver(config, start, idle_time, fail)
@@ -235,7 +235,7 @@ class Replica:
                 transfer_bytes=lambda: self.kv_machine.store.size_bytes,
                 removed=frozenset(stored_membership.removed_ids(start.tree)),
                 term_starts=start.states.get(term_rows.NUMBER, ()),
-                withdrawal=self._withdrawal.stored,
+                quarantine=self._quarantine.stored,
                 first_entry=self.applier.first_entry,
             ),
             start.storage,
@@ -269,7 +269,7 @@ class Replica:
             self.received.release_ignored()
         self.engine_runner.tick()
         self._end_recorder.tick()
-        self._withdrawal.check(driver.status)
+        self._quarantine.check(driver.status)
         self._report_stuck(driver.status.is_apply_stuck)  # a snapshot can end it without `apply`
 
     def stop_sweeping(self) -> None:
@@ -284,7 +284,7 @@ class Replica:
         await self.snapshotter.stop()
         await self.engine_runner.stop()
         await self._format.stop()
-        await self._withdrawal.stop()
+        await self._quarantine.stop()
         self.applier.fail_all(STOPPED)
         self.writes.fail_all(STOPPED)
         self.storage.close()
@@ -371,8 +371,8 @@ class Replica:
 
     def _soft_state_changed(self, state: SoftState) -> None:
         assert self._callbacks is not None
-        if state.withdrawal is not None:
-            self._withdrawal.handle(state.withdrawal)
+        if state.quarantine is not None:
+            self._quarantine.handle(state.quarantine)
         if state.leader_id:
             self.writes.reopen()
         self._callbacks.soft_state_changed(state)

@@ -26,10 +26,10 @@ from etcdpy.store.directory.layout import (
     LEGACY_WAL_NAME,
     LOG_NAME,
     MEMBER_NAME,
+    QUARANTINE_NAME,
     SNAPSHOTS_NAME,
     STORE_NAME,
     VERSIONS_NAME,
-    WITHDRAWAL_NAME,
     Layout,
 )
 from etcdpy.store.disk.files import (
@@ -54,7 +54,7 @@ _HEADER_BYTES_MAX: Final = 4096
 _MEMBER_NAMES: Final = (
     STORE_NAME,
     PEERS_NAME,
-    WITHDRAWAL_NAME,
+    QUARANTINE_NAME,
     REBUILD_NAME,
     DIVERGED_NAME,
     SCRUB_NAME,

@@ -53,7 +53,7 @@ def stored_files(member: Member) -> dict[Path, bytes]:
 def assert_withdrawn(member: ClusterMember) -> None:
     member.wait_for_log(WITHDRAWN)
     marker = member.data_dir / "member" / "withdrawn"
-    wait_until(marker.exists, READY_DEADLINE_S, "the withdrawal is stored")
+    wait_until(marker.exists, READY_DEADLINE_S, "the quarantine is stored")
     ready = member.request("GET", "/readyz")
     assert (ready.status, WITHDRAWN.encode() in ready.body) == (503, True)
     assert member.request("GET", "/livez").status == 200

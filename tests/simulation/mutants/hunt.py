@@ -16,11 +16,11 @@ from tests.mvcc import twins
 from tests.simulation.directed import DIRECTED
 from tests.simulation.mutants import (
     admission,
-    comparison,
     elections,
     engine,
     keys,
     leases,
+    log_conflicts,
     replication,
     requests,
     store,
@@ -38,7 +38,7 @@ SOURCES = (
     admission,
     elections,
     replication,
-    comparison,
+    log_conflicts,
     requests,
     store,
     keys,
@@ -50,7 +50,7 @@ SOURCES = (
 #: Actions per seed. Many short runs find more than a few long ones.
 HUNT_ACTIONS = 600
 #: By the module of a mutant: the plans that can reveal it, if they are not the usual ones.
-PLANS = {comparison.__name__: rolled_back_disks}
+PLANS = {log_conflicts.__name__: rolled_back_disks}
 #: The directed plans run once after this many seeds of the other plans.
 DIRECTED_PERIOD = 8
 #: The seed after which `SINGLE_TESTS` run. The first few seeds catch most mutants.

@@ -11,11 +11,11 @@ from typing import NamedTuple
 import pytest
 
 from etcdpy.base.levels import V3_ALARMS, V3_ENGINE
-from etcdpy.consensus.messages import HardState, SnapshotMeta, Withdrawal
+from etcdpy.consensus.messages import HardState, Quarantine, SnapshotMeta
 from etcdpy.store.directory.datadir import DataDir
 from etcdpy.store.directory.layout import Layout
 from etcdpy.store.disk.files import Files, UnsyncedFiles, make_dirs, write_whole
-from etcdpy.store.markers.quarantine_marker import write_withdrawal
+from etcdpy.store.markers.quarantine_marker import write_quarantine
 from etcdpy.store.markers.rebuild_marker import Rebuild, write_rebuild
 from etcdpy.store.markers.scrub_file import SCRUB_NAME
 from etcdpy.store.repair import set_aside
@@ -81,7 +81,7 @@ def create(files: Files, layout: Layout, version: int = V3_ENGINE) -> None:
             storage.write(HardState(1, 1, 4), ENTRIES)
             storage.mark_persisted(HardState(1, 1, 4), ENTRIES)
             save_snapshot(storage, SnapshotMeta(2, 1, CONF), ENTRIES[:2])
-        write_withdrawal(data_dir, Withdrawal(True, "evidence"))
+        write_quarantine(data_dir, Quarantine(True, "evidence"))
         write_rebuild(data_dir, Rebuild())
         write_whole(files, os.path.join(layout.path, SCRUB_NAME), b"{}")
 

@@ -1,5 +1,6 @@
-"""Acts on Raft's decision to withdraw this member from its cluster (`consensus.comparison`).
+"""Acts on Raft's decision to quarantine this member (`consensus.log_conflicts`).
 
+A quarantined member takes no part in its cluster. Log lines and the manual call it "withdrawn".
 The decision is stored, because the leader that proved it may be gone after a restart, and the
 member would then vote with a log that cannot be trusted.
 """
@@ -13,28 +14,28 @@ from etcdpy.base.errors import SAVE_FIRST, FatalError, RolledBackError
 from etcdpy.base.loops import to_thread
 from etcdpy.base.manual import MANUAL
 from etcdpy.base.tasks import spawn
-from etcdpy.consensus.messages import Withdrawal
+from etcdpy.consensus.messages import Quarantine
 from etcdpy.consensus.status import Status
 from etcdpy.store.directory.datadir import DataDir
 from etcdpy.store.markers.quarantine_marker import (
-    find_withdrawal,
-    remove_withdrawal,
-    write_withdrawal,
+    find_quarantine,
+    remove_quarantine,
+    write_quarantine,
 )
 
 log = logging.getLogger("etcdpy.etcdserver")
 
 
-def describe(withdrawal: Withdrawal) -> str:
+def describe(quarantine: Quarantine) -> str:
     """Return the cause and the remedy, for the operator."""
-    return _explain(withdrawal).text
+    return _explain(quarantine).text
 
 
-def _explain(withdrawal: Withdrawal) -> Reason:
-    if withdrawal.is_rolled_back:
+def _explain(quarantine: Quarantine) -> Reason:
+    if quarantine.is_rolled_back:
         return Reason(
             State.SUSPENDED,
-            f"{withdrawal.evidence}: this member has acknowledged entries that are missing from its"
+            f"{quarantine.evidence}: this member has acknowledged entries that are missing from its"
             " data directory, which happens if an older copy was restored",
             f"the leader has them, so stop it, {SAVE_FIRST} remove this member from the"
             " cluster and add it again with an empty data directory;"
@@ -42,14 +43,14 @@ def _explain(withdrawal: Withdrawal) -> Reason:
         )
     return Reason(
         State.SUSPENDED,
-        f"it has withdrawn because its log conflicts with the leader's ({withdrawal.evidence})",
+        f"it has withdrawn because its log conflicts with the leader's ({quarantine.evidence})",
         f"it may hold the only copy of acknowledged writes, so stop it, {SAVE_FIRST} replace the"
         f" member; see {MANUAL}/runbooks/salvage.md",
     )
 
 
-class WithdrawalHandler:
-    """Stores a withdrawal, and suspends the member or, if it was rolled back, makes it exit."""
+class QuarantineHandler:
+    """Stores a quarantine, and suspends the member or, if it was rolled back, makes it exit."""
 
     def __init__(
         self,
@@ -64,22 +65,22 @@ class WithdrawalHandler:
         Raises: FatalError on a disk error.
         """
         if is_forced:
-            remove_withdrawal(data_dir)
-        #: The withdrawal from before this start, for `RaftConfig`.
-        self.stored = find_withdrawal(data_dir)
+            remove_quarantine(data_dir)
+        #: The quarantine from before this start, for `RaftConfig`.
+        self.stored = find_quarantine(data_dir)
         self._data_dir = data_dir
         self._condition = condition
         self._fail = fail
         self._task: asyncio.Task[None] | None = None
         self._has_warned = False
 
-    def handle(self, withdrawal: Withdrawal) -> None:
-        """Act on the withdrawal that Raft reports. Later calls do nothing."""
+    def handle(self, quarantine: Quarantine) -> None:
+        """Act on the quarantine that Raft reports. Later calls do nothing."""
         if self._task is not None:
             return
-        if not withdrawal.is_rolled_back:
-            self._condition.report("withdrawal", _explain(withdrawal))
-        self._task = spawn(self._store(withdrawal), "withdrawal")
+        if not quarantine.is_rolled_back:
+            self._condition.report("withdrawal", _explain(quarantine))
+        self._task = spawn(self._store(quarantine), "withdrawal")
 
     def check(self, status: Status) -> None:
         """Warn once about a conflict that Raft does not act on. Call this regularly."""
@@ -91,15 +92,15 @@ class WithdrawalHandler:
                 *conflict,
             )
 
-    async def _store(self, withdrawal: Withdrawal) -> None:
+    async def _store(self, quarantine: Quarantine) -> None:
         try:
             if self.stored is None:
-                await to_thread(write_withdrawal, self._data_dir, withdrawal)
+                await to_thread(write_quarantine, self._data_dir, quarantine)
         except FatalError as error:
             # The next start would know nothing, so a member that keeps running is the safer one.
             log.error("%s; do not restart this member in its cluster", error)
-        if withdrawal.is_rolled_back:
-            self._fail(RolledBackError(describe(withdrawal)))
+        if quarantine.is_rolled_back:
+            self._fail(RolledBackError(describe(quarantine)))
 
     async def stop(self) -> None:
         """Wait for a write in progress, which must not outlast the directory's lock."""

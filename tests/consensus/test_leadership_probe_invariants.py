@@ -1,4 +1,4 @@
-"""One `Confirmer` and one quorum check, through many terms and configurations of 1 to 7 voters."""
+"""One `LeadershipProbe` and one quorum check, through many terms and sets of 1 to 7 voters."""
 
 import random
 from collections import Counter, deque
@@ -8,9 +8,9 @@ import pytest
 from etcdpy.base.error_texts import TOO_MANY_REQUESTS
 from etcdpy.base.errors import EtcdError
 from etcdpy.consensus import election
-from etcdpy.consensus.confirmation import Confirmer
 from etcdpy.consensus.keepalive import Keepalive
-from etcdpy.consensus.messages import Message, MessageKind, Role, Withdrawal
+from etcdpy.consensus.leadership_probe import LeadershipProbe
+from etcdpy.consensus.messages import Message, MessageKind, Quarantine, Role
 from etcdpy.consensus.pending_reads import READS_COUNT_MAX
 from etcdpy.consensus.quorum import VoteResult, vote_result
 from etcdpy.consensus.state import RaftConfig, State
@@ -37,7 +37,7 @@ def reconfigure(state, chance):
 
 def elect(state):
     state.become_follower(max(state.term, state.sightings.announced_leader[0]) + 1, ME)
-    state.role, state.withdrawal = Role.LEADER, None
+    state.role, state.quarantine = Role.LEADER, None
     state.persisted_hard_state = state.hard_state
 
 
@@ -69,7 +69,7 @@ class Leader:
     def __init__(self, seed):
         self.chance, self.state = random.Random(seed), make_state()
         self.keepalive = Keepalive(self.state)
-        self.confirmer = Confirmer(self.state, self.keepalive, self.on_send)
+        self.prober = LeadershipProbe(self.state, self.keepalive, self.on_send)
         self.wire = deque(maxlen=20)  # probes, with their rounds
         self.due, self.recipients = [], []
         self.reads, self.waiting, self.doomed = [], [], []
@@ -111,7 +111,7 @@ class Leader:
         read = Read(self.round + 1, self.ticks + TIMEOUT_TICKS)
         if not self.is_leading:
             with pytest.raises(EtcdError):
-                self.confirmer.confirm(read, self.due.append)
+                self.prober.confirm(read, self.due.append)
             return
         self.reads.append(read)
         self.waiting.append(read)
@@ -121,7 +121,7 @@ class Leader:
             bool(self.due) and len(self.waiting) > 1 and self.waiting[-2].first_round > self.round
         )
         count = len(self.due)
-        self.confirmer.confirm(read, self.due.append)
+        self.prober.confirm(read, self.due.append)
         assert not was_due or len(self.due) == count, "reads share a probe"
 
     def cancel(self):
@@ -139,7 +139,7 @@ class Leader:
             return
         (probe, number), state = sent or self.chance.choice(self.wire), self.state
         peer, is_stalled, is_new = probe.to, self.chance.random() < 0.03, self.chance.random() < 0.8
-        is_taken = probe.term == state.term and state.withdrawal is None
+        is_taken = probe.term == state.term and state.quarantine is None
         if is_taken and state.is_member(peer):
             (self.older.discard if is_new else self.older.add)(peer)
             if is_stalled:
@@ -151,8 +151,8 @@ class Leader:
         response = Message(RESPONSE, ME, peer, probe.term, is_rejected=is_stalled, hint=int(is_new))
         response = response._replace(context=probe.context)
         if self.chance.random() < 0.1:  # to a probe that has not been sent
-            self.confirmer.take(response._replace(context=probe.context + 10**6))
-        assert self.confirmer.take(response) == is_taken
+            self.prober.intercept(response._replace(context=probe.context + 10**6))
+        assert self.prober.intercept(response) == is_taken
         assert state.sightings.stalled_peers == self.stalled
 
     def tick(self):
@@ -165,7 +165,7 @@ class Leader:
         expected = [probed - (self.older if self.keepalive.is_spent else set())]
         expected *= bool(is_stall or self.waiting)
         self.recipients.clear()
-        self.confirmer.tick()
+        self.prober.tick()
         assert self.recipients == expected
         assert all(read.done() for read in self.doomed)
         self.doomed.clear()
@@ -194,9 +194,9 @@ class Leader:
         if kind == 0:
             state.become_follower(state.term, 0)
         elif kind == 1:
-            self.confirmer.take(Message(PROBE, ME, state.learners[0], state.term + 1))
+            self.prober.intercept(Message(PROBE, ME, state.learners[0], state.term + 1))
         elif kind == 2:
-            state.withdrawal = Withdrawal(True, "")
+            state.quarantine = Quarantine(True, "")
         else:
             elect(state)
             self.rounds = {}
@@ -229,9 +229,9 @@ def test_the_waiting_reads_are_limited():
     leader, read = Leader(1), Read()
     elect(leader.state)
     for _ in range(READS_COUNT_MAX):
-        leader.confirmer.confirm(read, leader.due.append)
+        leader.prober.confirm(read, leader.due.append)
     with pytest.raises(EtcdError) as raised:
-        leader.confirmer.confirm(read, leader.due.append)
+        leader.prober.confirm(read, leader.due.append)
     assert raised.value.code == TOO_MANY_REQUESTS
 
 
@@ -250,7 +250,7 @@ def draw_message(state, chance):
 def test_a_follower_responds_only_to_a_possible_leader_and_remembers_it_for_one_timeout():
     chance, state, sent = random.Random(1), make_state(), []
     keepalive = Keepalive(state)
-    confirmer, seen = Confirmer(state, keepalive, sent.extend), state.sightings
+    prober, seen = LeadershipProbe(state, keepalive, sent.extend), state.sightings
     announced, confirmed, is_stalled, ticks_left = (0, 0), (0, 0), False, 0
     for step in range(6000):
         if step % 30 == 0:
@@ -260,7 +260,7 @@ def test_a_follower_responds_only_to_a_possible_leader_and_remembers_it_for_one_
             keepalive.is_stalled = chance.random() < 0.5
         expected = []
         if chance.random() < 0.3:
-            confirmer.tick()
+            prober.tick()
             ticks_left -= 1
         else:
             message = draw_message(state, chance)
@@ -270,7 +270,7 @@ def test_a_follower_responds_only_to_a_possible_leader_and_remembers_it_for_one_
                 announced = (term, sender)
             is_probe = is_valid and kind is PROBE and message.context >= FIRST_CONTEXT
             is_probe &= term >= state.persisted_hard_state.term
-            assert confirmer.take(message) == is_probe
+            assert prober.intercept(message) == is_probe
             known = state.leader_id if term == state.term else 0
             if is_probe and (sender == known if known else state.is_member(sender)):
                 own = {"is_rejected": keepalive.is_stalled, "hint": 1, "context": message.context}

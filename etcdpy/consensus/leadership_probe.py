@@ -39,7 +39,7 @@ _HEARTBEAT: Final = MessageKind.HEARTBEAT
 _HEARTBEAT_RESPONSE: Final = MessageKind.HEARTBEAT_RESPONSE
 
 
-class Confirmer:
+class LeadershipProbe:
     """Sends and responds to probes. Of the core's state, it changes only `Sightings`."""
 
     def __init__(
@@ -85,10 +85,10 @@ class Confirmer:
             self._is_probing = True
             call_soon(self._probe)
 
-    def take(self, message: Message) -> bool:
+    def intercept(self, message: Message) -> bool:
         """Look at a peer message on arrival; return whether it is a probe or a response to one."""
         state, kind = self._state, message.kind
-        if message.to != state.id or state.withdrawal is not None:
+        if message.to != state.id or state.quarantine is not None:
             return False
         if message.term > state.term and (kind is APPEND or kind is _HEARTBEAT):
             if not state.is_member(message.sender):
@@ -135,7 +135,7 @@ class Confirmer:
     def _is_leading(self) -> bool:
         state = self._state
         is_deposed = state.sightings.announced_leader[0] > state.term
-        return state.is_leader and not is_deposed and state.withdrawal is None
+        return state.is_leader and not is_deposed and state.quarantine is None
 
     def _sync_term(self) -> None:
         if self._term != self._state.term:

@@ -1,4 +1,4 @@
-"""Compares a follower's log with its leader's messages, and withdraws the member if they conflict.
+"""Compares a follower's log with its leader's messages, and quarantines the member on a conflict.
 
 In a correct cluster a leader has every committed entry, and a term has one leader. Both can fail
 after a member has lost votes or entries, for example by starting from an old copy of its disk. A
@@ -16,13 +16,15 @@ from collections.abc import Sequence
 
 from etcdpy.consensus import terms
 from etcdpy.consensus.log import RaftLog
-from etcdpy.consensus.messages import Message, SnapshotMeta, Withdrawal
+from etcdpy.consensus.messages import Message, Quarantine, SnapshotMeta
 from etcdpy.consensus.state import State
 from etcdpy.consensus.terms import TermStart
 
 
-def rejects(state: State, message: Message, evidence: str, *, is_rolled_back: bool = False) -> bool:
-    """Return whether there is `evidence` against a leader's message, and withdraw if there is.
+def quarantine_if(
+    state: State, message: Message, evidence: str, *, is_rolled_back: bool = False
+) -> bool:
+    """Quarantine this member if there is `evidence`; return whether to drop the leader's message.
 
     A sender outside the local configuration is only ignored, because nothing that an unknown peer
     sends may take a member out of its cluster.
@@ -31,7 +33,7 @@ def rejects(state: State, message: Message, evidence: str, *, is_rolled_back: bo
         return False
     if state.is_member(message.sender):
         state.become_follower(state.term, 0)
-        state.withdrawal = Withdrawal(is_rolled_back, evidence)
+        state.quarantine = Quarantine(is_rolled_back, evidence)
     else:
         state.counters.unknown_leaders_rejected += 1
         state.ignored_conflict = (message.sender, evidence)

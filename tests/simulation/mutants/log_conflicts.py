@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import replace
 
-from etcdpy.consensus import comparison, election, reads, replication, terms
+from etcdpy.consensus import election, log_conflicts, reads, replication, terms
 from etcdpy.consensus.core import HANDLERS, Raft
 from etcdpy.consensus.interfaces import RandomSource, Storage
 from etcdpy.consensus.log import RaftLog
@@ -37,7 +37,7 @@ def only_committed_terms_compared(patches: Patches) -> None:
         start = log.terms.find(term)
         return start is not None and start.index <= log.commit
 
-    by_value, by_start = comparison.find_second_leader, comparison._find_start_conflict
+    by_value, by_start = log_conflicts.find_second_leader, log_conflicts._find_start_conflict
 
     def find_second_leader(log: RaftLog, term: int, value: int) -> str:
         return by_value(log, term, value) if committed(log, term) else ""
@@ -45,15 +45,15 @@ def only_committed_terms_compared(patches: Patches) -> None:
     def find_start_conflict(log: RaftLog, starts: Sequence[TermStart]) -> str:
         return by_start(log, [start for start in starts if committed(log, start.term)])
 
-    patches.replace(comparison, "find_second_leader", find_second_leader)
-    patches.replace(comparison, "_find_start_conflict", find_start_conflict)
+    patches.replace(log_conflicts, "find_second_leader", find_second_leader)
+    patches.replace(log_conflicts, "_find_start_conflict", find_start_conflict)
 
 
 @mutant("snapshot accepted without comparing the term history")
 def snapshot_not_compared(patches: Patches) -> None:
-    before = comparison.find_snapshot_conflict
+    before = log_conflicts.find_snapshot_conflict
     patches.replace(
-        comparison, "find_snapshot_conflict", lambda log, meta, starts: before(log, meta, ())
+        log_conflicts, "find_snapshot_conflict", lambda log, meta, starts: before(log, meta, ())
     )
 
 
@@ -71,19 +71,19 @@ def history_forgotten(patches: Patches) -> None:
     _start_without(patches, term_starts=())
 
 
-@mutant("withdrawal forgotten at a restart")
-def withdrawal_forgotten(patches: Patches) -> None:
-    _start_without(patches, withdrawal=None)
+@mutant("quarantine forgotten at a restart")
+def quarantine_forgotten(patches: Patches) -> None:
+    _start_without(patches, quarantine=None)
 
 
-@mutant("withdrawn member still handles messages")
-def withdrawn_member_responds(patches: Patches) -> None:
+@mutant("quarantined member still handles messages")
+def quarantined_member_responds(patches: Patches) -> None:
     before = Raft.step
 
     def step(self: Raft, message: Message) -> None:
-        withdrawal, self.state.withdrawal = self.state.withdrawal, None
+        quarantine, self.state.quarantine = self.state.quarantine, None
         before(self, message)
-        self.state.withdrawal = withdrawal or self.state.withdrawal
+        self.state.quarantine = quarantine or self.state.quarantine
 
     patches.replace(Raft, "step", step)
 
@@ -93,7 +93,7 @@ def rollback_ignored(patches: Patches) -> None:
     before = replication.on_heartbeat
 
     def on_heartbeat(state: State, message: Message) -> None:
-        if comparison.find_lost_entries(state.log, message):
+        if log_conflicts.find_lost_entries(state.log, message):
             message = message._replace(index=0, log_term=0, commit=0)
         before(state, message)
 
@@ -102,9 +102,9 @@ def rollback_ignored(patches: Patches) -> None:
 
 @mutant("heartbeat commits the replaced entries of an old copy")
 def heartbeat_not_compared(patches: Patches) -> None:
-    before = comparison.find_lost_entries
+    before = log_conflicts.find_lost_entries
     patches.replace(
-        comparison,
+        log_conflicts,
         "find_lost_entries",
         lambda log, heartbeat: before(log, heartbeat._replace(log_term=0)),
     )
@@ -131,4 +131,4 @@ def read_index_not_compared(patches: Patches) -> None:
 
 @mutant("candidate counts the vote of a member whose committed entries it lacks")
 def vote_not_compared(patches: Patches) -> None:
-    patches.replace(comparison, "find_missing_commit", lambda log, vote: "")
+    patches.replace(log_conflicts, "find_missing_commit", lambda log, vote: "")

@@ -5,9 +5,9 @@ import asyncio
 import pytest
 
 from etcdpy.base.errors import EtcdError
-from etcdpy.consensus.confirmation import Confirmer
 from etcdpy.consensus.inbox import Batch
 from etcdpy.consensus.keepalive import Keepalive
+from etcdpy.consensus.leadership_probe import LeadershipProbe
 from etcdpy.consensus.messages import Message, MessageKind
 from etcdpy.consensus.status import Status
 from tests.consensus.driver_fixture import run
@@ -22,7 +22,7 @@ class Probing:
         self.wire: list[Message] = []
         self.keepalive = Keepalive(self.cluster[1].state)
         self.members = {
-            one: Confirmer(self.cluster[one].state, self.keepalive, self.wire.extend)
+            one: LeadershipProbe(self.cluster[one].state, self.keepalive, self.wire.extend)
             for one in (1, 2, 3)
         }
 
@@ -36,7 +36,7 @@ class Probing:
         messages = [one for one in self.wire if one.to == to]
         self.wire[:] = [one for one in self.wire if one.to != to]
         for message in messages:
-            self.members[to].take(message)
+            self.members[to].intercept(message)
 
 
 def test_a_response_confirms_only_the_requests_from_before_its_probe() -> None:
@@ -92,7 +92,7 @@ def test_a_leader_gives_way_to_a_successor_whose_message_is_still_queued() -> No
     async def main() -> None:
         probing = Probing()
         reader, term = await probing.confirm(), probing.cluster[1].state.term
-        assert not probing.members[1].take(Message(MessageKind.HEARTBEAT, 1, 3, term + 1))
+        assert not probing.members[1].intercept(Message(MessageKind.HEARTBEAT, 1, 3, term + 1))
         probing.deliver(2)
         probing.deliver(1)
         probing.members[1].tick()
@@ -109,7 +109,7 @@ def test_an_older_release_confirms_too_but_is_not_kept_from_replacing_the_leader
         probing = Probing()
         reader, older = await probing.confirm(), probing.cluster[2]
         older.run(Batch(messages=[one for one in probing.wire if one.to == 2]))
-        assert [probing.members[1].take(message) for message in older.sent] == [True]
+        assert [probing.members[1].intercept(message) for message in older.sent] == [True]
         assert reader.done()
         while probing.keepalive.tick([], is_stalled=True):
             probing.wire.clear()
