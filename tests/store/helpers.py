@@ -9,7 +9,7 @@ from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from etcdpy.base.errors import FatalError
-from etcdpy.base.levels import LEVEL_V2
+from etcdpy.base.levels import LATEST, LEVEL_V2, V3_ENGINE
 from etcdpy.base.machine import SnapshotRow
 from etcdpy.consensus.messages import ConfState, Entry, HardState, SnapshotMeta
 from etcdpy.store.directory.datadir import DataDir
@@ -24,6 +24,7 @@ from etcdpy.store.wal.writer import Limits
 from tests.store.simulated_files import SimulatedFiles
 
 DATA = "/data"
+LOG, SNAPSHOTS = f"{DATA}/member/log", f"{DATA}/member/snapshots"
 METADATA = b"member 1"
 CONF = ConfState((1, 2, 3), (4,))
 # So small that most committed entries are only on disk.
@@ -40,7 +41,7 @@ class State(NamedTuple):
 EMPTY = State((), HardState())
 
 
-def segment_paths(files: SimulatedFiles, directory: str = f"{DATA}/wal") -> list[str]:
+def segment_paths(files: SimulatedFiles, directory: str = LOG) -> list[str]:
     return [f"{directory}/{name}" for name in files.names(directory) if name.endswith(".segment")]
 
 
@@ -53,13 +54,21 @@ def entry(index: int, term: int = 1, size: int = 20) -> Entry:
     return Entry(term, index, 0, text + b"x" * max(0, size - len(text)))
 
 
+def create_store(data_dir: DataDir, limits: Limits = SMALL, version: int = LATEST) -> Storage:
+    """Create a store in format `version`, with the steps of a new member."""
+    data_dir.plan_creation(is_alone=version >= V3_ENGINE)
+    storage = Storage.create(data_dir, METADATA, limits)
+    data_dir.upgrade_format(version)
+    return storage
+
+
 def open_store(
-    files: Files, limits: Limits = SMALL, wal_path: str = ""
+    files: Files, limits: Limits = SMALL, wal_path: str = "", version: int = LATEST
 ) -> tuple[DataDir, Recovered]:
-    """Open the store, or create it if there is none."""
+    """Open the store, or create it in format `version` if there is none."""
     data_dir = DataDir.open(files, DATA, wal_path)
     if data_dir.is_fresh:
-        storage = Storage.create(data_dir, METADATA, limits)
+        storage = create_store(data_dir, limits, version)
         return data_dir, Recovered(storage, METADATA, iter(()), LEVEL_V2, ())
     try:
         return data_dir, Storage.recover(data_dir, limits)
@@ -131,8 +140,11 @@ def state_of(recovered: Recovered) -> State:
 class Member:
     """A member on simulated files, with the state that its disk must hold."""
 
-    def __init__(self, files: SimulatedFiles, limits: Limits = SMALL) -> None:
+    def __init__(
+        self, files: SimulatedFiles, limits: Limits = SMALL, version: int = LATEST
+    ) -> None:
         self.files = files
+        self.version = version  # the format of a new store
         self.limits = limits
         self.state = EMPTY  # acknowledged
         self.next_state = EMPTY  # the state once the operation in progress returns
@@ -142,7 +154,7 @@ class Member:
 
     def start(self) -> None:
         """Start or restart, and check that exactly the acknowledged state is recovered."""
-        self.data_dir, recovered = open_store(self.files, self.limits)
+        self.data_dir, recovered = open_store(self.files, self.limits, version=self.version)
         self.storage = recovered.storage
         self.findings += recovered.findings
         found = state_of(recovered)
@@ -245,7 +257,7 @@ def script(member: Member) -> None:
 
 def restarted(member: Member, files: SimulatedFiles) -> Member:
     """Return a member with the same expected state on another disk."""
-    after = Member(files, member.limits)
+    after = Member(files, member.limits, member.version)
     after.state, after.next_state = member.state, member.next_state
     return after
 

@@ -19,7 +19,9 @@ from etcdpy.store.storage import Storage
 from etcdpy.store.wal.writer import Limits
 from tests.store.helpers import (
     CONF,
+    LOG,
     METADATA,
+    SNAPSHOTS,
     Member,
     entries_in,
     entry,
@@ -135,7 +137,7 @@ def test_a_missing_snapshot_is_named_in_the_error(member: Member) -> None:
     member.extend(3)
     member.extend(1)
     member.snapshot()
-    path = f"/data/snapshots/{member.files.names('/data/snapshots')[0]}"
+    path = f"{SNAPSHOTS}/{member.files.names('/data/member/snapshots')[0]}"
     member.files.remove(path)
     with pytest.raises(FatalError, match=f"snapshot {path}: cannot open it: no such file"):
         member.storage.open_snapshot()
@@ -148,7 +150,7 @@ def test_reading_rows_of_a_missing_snapshot_names_it(member: Member) -> None:
     member.stop()
     data_dir = DataDir.open(member.files, "/data")
     recovered = Storage.recover(data_dir)
-    path = f"/data/snapshots/{member.files.names('/data/snapshots')[0]}"
+    path = f"{SNAPSHOTS}/{member.files.names('/data/member/snapshots')[0]}"
     member.files.remove(path)
     with pytest.raises(FatalError, match=f"snapshot {path}: cannot open it"):
         list(recovered.rows)
@@ -187,7 +189,7 @@ def test_a_received_snapshot_cannot_be_read_before_it_is_complete(member: Member
 
 
 def test_a_snapshot_that_was_not_received_cannot_be_installed(member: Member) -> None:
-    with pytest.raises(FatalError, match=r"cannot persist /data/snapshots/.*: no such file"):
+    with pytest.raises(FatalError, match=f"cannot persist {SNAPSHOTS}/.*: no such file"):
         member.storage.install(SnapshotMeta(9, 1, CONF), HardState(1, 0, 9))
 
 
@@ -197,12 +199,12 @@ def test_an_ignored_snapshot_does_not_displace_the_fallback() -> None:
     member.extend(3)
     member.extend(3)
     member.snapshot()
-    (fallback,) = member.files.names("/data/snapshots")
+    (fallback,) = member.files.names(SNAPSHOTS)
     receive_snapshot(member.storage, SnapshotMeta(4, 1, CONF), [entry(4)])
     member.extend(3)
     member.snapshot()
     member.storage.purge()
-    names = member.files.names("/data/snapshots")
+    names = member.files.names(SNAPSHOTS)
     assert len(names) == 2
     assert fallback in names
 
@@ -216,7 +218,7 @@ def test_retention_removes_the_oldest_and_keeps_what_recovery_needs() -> None:
             member.extend(2, size=60)
         member.snapshot()
         removed += member.storage.purge()
-    names = member.files.names("/data/snapshots")
+    names = member.files.names(SNAPSHOTS)
     assert [int(name[17:33], 16) for name in names] == [28, 34]
     assert len(segment_paths(member.files)) == len(member.storage._wal.segments) == 2
     assert len([path for path in removed if "/snapshots/" in path]) == 4
@@ -232,7 +234,7 @@ def test_retention_of_0_keeps_all() -> None:
             member.extend(2, size=60)
         member.snapshot()
         assert member.storage.purge() == []
-    assert len(member.files.names("/data/snapshots")) == 6
+    assert len(member.files.names(SNAPSHOTS)) == 6
 
 
 def test_retention_ignores_snapshots_newer_than_the_one_in_use() -> None:
@@ -244,7 +246,7 @@ def test_retention_ignores_snapshots_newer_than_the_one_in_use() -> None:
     member.snapshot()
     save_snapshot(member.storage, SnapshotMeta(5, 1, CONF), member.state.entries[:5])
     assert member.storage.purge() == []
-    assert len(member.files.names("/data/snapshots")) == 2
+    assert len(member.files.names(SNAPSHOTS)) == 2
 
 
 def test_a_failed_removal_of_a_snapshot_names_it() -> None:
@@ -259,15 +261,15 @@ def test_a_failed_removal_of_a_snapshot_names_it() -> None:
             raise OSError(errno.EIO, os.strerror(errno.EIO), path)
 
     member.files.on_operation = on_operation
-    with pytest.raises(FatalError, match=r"cannot remove /data/snapshots/.*: input/output error"):
+    with pytest.raises(FatalError, match=f"cannot remove {SNAPSHOTS}/.*: input/output error"):
         member.storage.purge()
 
 
 @pytest.mark.parametrize(
     ("operation", "text"),
     [
-        ("list_names", "cannot read /data/snapshots: input/output error"),
-        ("fsync_dir", "cannot clean up /data/snapshots: input/output error"),
+        ("list_names", "cannot read /data/member/snapshots: input/output error"),
+        ("fsync_dir", "cannot clean up /data/member/snapshots: input/output error"),
     ],
 )
 def test_an_error_in_the_snapshot_directory_prevents_startup(operation: str, text: str) -> None:
@@ -276,7 +278,7 @@ def test_an_error_in_the_snapshot_directory_prevents_startup(operation: str, tex
     member.stop()
 
     def on_operation(name: str, path: str) -> None:
-        if name == operation and path == "/data/snapshots":
+        if name == operation and path == SNAPSHOTS:
             raise OSError(errno.EIO, os.strerror(errno.EIO), path)
 
     member.files.on_operation = on_operation
@@ -291,11 +293,11 @@ def test_an_error_in_the_log_directory_prevents_startup() -> None:
     data_dir = DataDir.open(member.files, "/data")
 
     def on_operation(name: str, path: str) -> None:
-        if name == "list_names" and path == "/data/wal":
+        if name == "list_names" and path == LOG:
             raise OSError(errno.EIO, os.strerror(errno.EIO), path)
 
     member.files.on_operation = on_operation
-    with pytest.raises(FatalError, match=r"^cannot read /data/wal: input/output error$"):
+    with pytest.raises(FatalError, match=f"^cannot read {LOG}: input/output error$"):
         Storage.recover(data_dir)
 
 
@@ -304,9 +306,9 @@ def test_a_log_that_vanishes_meanwhile_prevents_startup() -> None:
     member.start()
     member.stop()
     data_dir = DataDir.open(member.files, "/data")
-    for name in member.files.names("/data/wal"):
-        member.files.remove(f"/data/wal/{name}")
-    with pytest.raises(FatalError, match=r"^no write-ahead log segment in /data/wal$"):
+    for name in member.files.names(LOG):
+        member.files.remove(f"{LOG}/{name}")
+    with pytest.raises(FatalError, match=f"^no write-ahead log segment in {LOG}$"):
         Storage.recover(data_dir)
 
 
@@ -315,11 +317,10 @@ import sys
 from etcdpy.consensus.messages import Entry, HardState
 from etcdpy.store.directory.datadir import DataDir
 from etcdpy.store.disk.files import OsFiles
-from etcdpy.store.storage import Storage
 from etcdpy.store.wal.writer import Limits
-from tests.store.helpers import METADATA, entry
+from tests.store.helpers import create_store, entry
 data_dir = DataDir.open(OsFiles(), sys.argv[1])
-storage = Storage.create(data_dir, METADATA, Limits(segment_bytes=3000))
+storage = create_store(data_dir, Limits(segment_bytes=3000))
 for index in range(1, 10**9):
     storage.write(HardState(1, 1, index - 1), [entry(index)])
     print(index, flush=True)

@@ -17,7 +17,7 @@ from etcdpy.store.storage import Recovered
 from etcdpy.store.wal.writer import Limits
 from etcdpy.tree.machine import NUMBER as TREE
 from etcdpy.tree.tree import Tree
-from tests.store.helpers import Storage, open_store, simulated
+from tests.store.helpers import SNAPSHOTS, Storage, open_store, simulated
 from tests.store.simulated_files import SimulatedFiles
 from tests.tree import writes
 from tests.tree.rows import first_rows, rows
@@ -72,7 +72,7 @@ class Fixture:
         file.finish(level=3)
 
     def names(self) -> list[str]:
-        return self.files.names("/data/snapshots")
+        return self.files.names(SNAPSHOTS)
 
 
 def test_the_tree_is_replaced_only_after_the_log_and_the_disk() -> None:

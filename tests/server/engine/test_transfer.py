@@ -15,7 +15,7 @@ import pytest
 
 from etcdpy.base.blocks import HEADER_BYTES, read_header
 from etcdpy.base.errors import FatalError, NoSpaceError, PeerError
-from etcdpy.base.levels import V3_ENGINE
+from etcdpy.base.levels import LEVEL_V2, V3_ENGINE
 from etcdpy.cluster.peers.protocol import Cause, PeerConnectionError
 from etcdpy.cluster.peers.snapshot_stream import BlockKind, LocalDamageError, SnapshotOrigin, pack
 from etcdpy.cluster.snapshots.receiving import ReceivedSnapshots, RestoredSnapshot
@@ -62,7 +62,8 @@ class Member:
 
     def __init__(self, seed: int = 0) -> None:
         self.files = simulated(seed, page_bytes=512)
-        self.data_dir, recovered = open_store(self.files, Limits())
+        # A member that joins has format 1 until it receives a snapshot.
+        self.data_dir, recovered = open_store(self.files, Limits(), version=LEVEL_V2)
         self.storage = recovered.storage
         self.directory = self.data_dir.versions
 

@@ -25,13 +25,12 @@ from etcdpy.store.directory.layout import FORMAT_NAME, LOCK_NAME, STORE_NAME
 from etcdpy.store.storage import Storage
 from tests.harness.snapshot_files import history, through_a_file
 from tests.server.restore.disks import new_disk
-from tests.store.helpers import DATA, Member, script, simulated, state_of
+from tests.store.helpers import DATA, SNAPSHOTS, Member, script, simulated, state_of
 from tests.store.interruptions import interrupted
 from tests.store.simulated_files import SimulatedCrash, SimulatedFiles
 
 pytestmark = pytest.mark.slow
 COPY = "/copy"
-SNAPSHOTS = f"{DATA}/member/snapshots"
 
 
 @pytest.fixture(scope="module")
@@ -210,6 +209,6 @@ def test_a_directory_backup_has_the_snapshot_that_a_crashed_member_was_installin
         member.install(3)
     member.files.on_operation = None
     member.files.kill()
-    assert member.files.names(f"{DATA}/snapshots")[0].endswith(".received")
+    assert member.files.names(SNAPSHOTS)[0].endswith(".received")
     back_up(member.files)
     assert state_of(Storage.recover(DataDir.open(member.files, COPY))) == member.next_state

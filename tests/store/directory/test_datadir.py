@@ -7,20 +7,30 @@ import os
 import pytest
 
 from etcdpy.base.errors import ConfigError, FatalError
+from etcdpy.base.levels import LATEST, LEVEL_V2
 from etcdpy.store.directory.datadir import DataDir, DataDirInUseError
 from etcdpy.store.directory.format_file import CREATING, read_format
 from etcdpy.store.disk.files import make_dirs
 from etcdpy.store.storage import Storage
-from tests.store.helpers import DATA, METADATA, Member, open_store, simulated
+from tests.store.helpers import (
+    DATA,
+    LOG,
+    METADATA,
+    SNAPSHOTS,
+    Member,
+    create_store,
+    open_store,
+    simulated,
+)
 from tests.store.simulated_files import SimulatedFiles
 
 FIRST = "0000000000000001-0000000000000001"
 
 
-def started(wal_path: str = "") -> SimulatedFiles:
+def started(wal_path: str = "", version: int = LATEST) -> SimulatedFiles:
     """Return a disk with a store that is not in use."""
     files = simulated()
-    data_dir, recovered = open_store(files, wal_path=wal_path)
+    data_dir, recovered = open_store(files, wal_path=wal_path, version=version)
     recovered.storage.close()
     data_dir.close()
     return files
@@ -56,7 +66,8 @@ def test_a_store_is_found_again_with_its_id() -> None:
     assert not data_dir.is_fresh
     content = json.loads(files.peek(f"{DATA}/etcdpy.format"))
     del content["crc"]
-    assert content == {"version": 1, "state": "ready", "id": data_dir.store_id.hex()}
+    assert content.pop("id") == data_dir.store_id.hex()
+    assert content == {"version": LATEST, "state": "ready", "outside": [], "moved_from": 1}
     with pytest.raises(FatalError, match="/data holds a store already"):
         Storage.create(data_dir, METADATA)
 
@@ -72,9 +83,9 @@ def test_one_process_per_data_directory() -> None:
 
 def test_a_rejected_directory_is_unlocked() -> None:
     files = started()
-    put(files, f"{DATA}/wal/x")
-    for name in files.names(f"{DATA}/wal"):
-        files.remove(f"{DATA}/wal/{name}")
+    put(files, f"{LOG}/x")
+    for name in files.names(LOG):
+        files.remove(f"{LOG}/{name}")
     for _ in range(2):
         with pytest.raises(FatalError, match="is missing"):
             DataDir.open(files, DATA)
@@ -207,8 +218,9 @@ def test_a_parent_that_cannot_be_synced_prevents_startup() -> None:
 )
 def test_an_unknown_format_file_is_rejected(content: bytes, text: str) -> None:
     files = started()
-    files.poke(f"{DATA}/etcdpy.format", content)
-    with pytest.raises(FatalError, match=f"^/data/etcdpy.format: {text}"):
+    for name in ("etcdpy.format", "member/etcdpy.store"):  # either one would repair the other
+        files.poke(f"{DATA}/{name}", content)
+    with pytest.raises(FatalError, match=f"^/data/(etcdpy.format|member/etcdpy.store): {text}"):
         DataDir.open(files, DATA)
 
 
@@ -221,7 +233,7 @@ def test_a_format_file_that_cannot_be_made_durable_prevents_startup() -> None:
 
 def test_the_log_may_live_elsewhere() -> None:
     files = started("/fast/wal")
-    assert files.names(DATA) == ["LOCK", "etcdpy.format", "snapshots"]
+    assert files.names(DATA) == ["LOCK", "etcdpy.format", "member"]
     assert [name[-8:] for name in files.names("/fast/wal")] == [".segment", "log.LOCK", "log.end"]
     data_dir, recovered = open_store(files, wal_path="/fast/wal")
     recovered.storage.close()
@@ -235,21 +247,25 @@ def test_a_store_without_its_log_is_not_recreated(wal_path: str) -> None:
         DataDir.open(files, DATA, wal_path)
 
 
-def test_a_log_of_another_store_is_rejected() -> None:
+@pytest.mark.parametrize(("version", "owner"), [(LATEST, "store"), (LEVEL_V2, "data directory")])
+def test_a_log_of_another_store_is_rejected(version: int, owner: str) -> None:
     files = started("/fast/wal")
     data_dir = DataDir.open(files, "/other", "/other/wal")
-    Storage.create(data_dir, METADATA)
+    create_store(data_dir, version=version)
     data_dir.close()
-    data_dir = DataDir.open(files, "/other", "/fast/wal")
-    with pytest.raises(FatalError, match="belongs to another data directory"):
-        Storage.recover(data_dir)
+    with pytest.raises((ConfigError, FatalError), match=f"belongs to another {owner}"):
+        Storage.recover(DataDir.open(files, "/other", "/fast/wal"))
 
 
-@pytest.mark.parametrize("path", [f"wal/{FIRST}.segment", f"snapshots/{FIRST}.snapshot"])
+@pytest.mark.parametrize(
+    "path",
+    [f"{folder}/{FIRST}.segment" for folder in ("member/log", "wal")]
+    + [f"{folder}/{FIRST}.snapshot" for folder in ("member/snapshots", "snapshots")],
+)
 def test_data_without_a_format_file_is_not_overwritten(path: str) -> None:
     files = simulated()
     put(files, f"{DATA}/{path}", b"data")
-    with pytest.raises(ConfigError, match=r"no etcdpy.format file, but there are \d log segm"):
+    with pytest.raises(ConfigError, match=r"no \S*etcdpy.\w+ file, but there are \d log segm"):
         DataDir.open(files, DATA)
     assert files.peek(f"{DATA}/{path}") == b"data"
 
@@ -273,21 +289,21 @@ def test_two_data_directories_with_one_log_directory_do_not_run_at_once() -> Non
     files = simulated()
     first = DataDir.open(files, "/first", "/fast")
     second = DataDir.open(files, "/second", "/fast")
-    storage = Storage.create(first, METADATA)
+    storage = create_store(first)
     with pytest.raises(DataDirInUseError, match='using "/fast" and holds the lock on "/fast/log'):
-        Storage.create(second, METADATA)
+        create_store(second)
     storage.close()
     first.close()
     with pytest.raises(ConfigError, match="there are 1 log segments in /fast"):
-        Storage.create(second, METADATA)
+        create_store(second)
     second.close()
     DataDir.open(files, "/first", "/fast").close()
 
 
 def test_a_copy_of_a_data_directory_does_not_write_to_the_log_of_the_other() -> None:
     files = started("/fast")
-    make_dirs(files, "/copy")
-    put(files, "/copy/etcdpy.format", files.peek(f"{DATA}/etcdpy.format"))
+    for name in ("etcdpy.format", "member/etcdpy.store"):
+        put(files, f"/copy/{name}", files.peek(f"{DATA}/{name}"))
     data_dir = DataDir.open(files, DATA, "/fast")
     for _ in range(2):
         with pytest.raises(DataDirInUseError, match=r'"/fast/log\.LOCK"'):
@@ -308,14 +324,14 @@ def test_a_read_only_log_directory_is_named_in_the_error(
     data_dir = DataDir.open(files, DATA, "/fast")
     text = f"^cannot access log directory: {text}: permission denied$"
     with pytest.raises(ConfigError, match=text):
-        Storage.create(data_dir, METADATA)
+        create_store(data_dir)
 
 
 def test_an_empty_snapshot_folder_that_a_copy_omitted_is_recreated() -> None:
     files = started()
-    files.remove(f"{DATA}/snapshots")
+    files.remove(SNAPSHOTS)
     data_dir, recovered = open_store(files)
-    assert files.names(f"{DATA}/snapshots") == []
+    assert files.names(SNAPSHOTS) == []
     recovered.storage.close()
     data_dir.close()
 
@@ -323,14 +339,16 @@ def test_an_empty_snapshot_folder_that_a_copy_omitted_is_recreated() -> None:
 def test_a_snapshot_folder_that_cannot_be_created_prevents_startup() -> None:
     files = started()
     fail_operation(files, "mkdir", "/snapshots", errno.EROFS)
-    with pytest.raises(FatalError, match="cannot make /data/snapshots: read-only file system"):
+    with pytest.raises(
+        FatalError, match="cannot make /data/member/snapshots: read-only file system"
+    ):
         DataDir.open(files, DATA)
 
 
 def test_a_log_directory_that_cannot_be_read_prevents_startup() -> None:
     files = started()
-    fail_operation(files, "list_names", "/wal", errno.EACCES)
-    with pytest.raises(FatalError, match="cannot read /data/wal: permission denied"):
+    fail_operation(files, "list_names", LOG, errno.EACCES)
+    with pytest.raises(FatalError, match="cannot read /data/member/log: permission denied"):
         DataDir.open(files, DATA)
 
 
@@ -339,12 +357,13 @@ def unfinished(wal_path: str = "") -> SimulatedFiles:
     files = started(wal_path)
     path = f"{DATA}/etcdpy.format"
     files.poke(path, read_format(files, path)._replace(state=CREATING).encode())
+    files.remove(f"{DATA}/member/etcdpy.store")
     return files
 
 
 def test_an_unfinished_creation_is_repeated() -> None:
     files = unfinished()
-    put(files, f"{DATA}/wal/{FIRST}.segment.tmp")
+    put(files, f"{LOG}/{FIRST}.segment.tmp")
     assert DataDir.open(files, DATA).is_fresh
     files.kill()
     member = Member(files)
@@ -359,7 +378,7 @@ def test_a_log_left_elsewhere_by_an_unfinished_creation_is_not_used() -> None:
     data_dir, recovered = open_store(files, wal_path="/fast")
     recovered.storage.close()
     data_dir.close()
-    with pytest.raises(FatalError, match=r"/former/.* belongs to another data directory"):
+    with pytest.raises(ConfigError, match="log in /former belongs to another store"):
         open_store(files, wal_path="/former")
 
 
@@ -367,9 +386,9 @@ def test_an_unfinished_creation_does_not_clear_another_stores_log() -> None:
     files = unfinished()
     make_dirs(files, "/other")
     other = DataDir.open(files, "/other")
-    Storage.create(other, METADATA)
+    create_store(other)
     with pytest.raises(ConfigError, match="belongs to another data directory than /data"):
-        DataDir.open(files, DATA, "/other/wal")
+        DataDir.open(files, DATA, "/other/member/log")
 
 
 @pytest.mark.parametrize("operation", ["write", "mkdir"])
@@ -378,7 +397,7 @@ def test_a_failed_creation_names_the_directory(operation: str) -> None:
     data_dir = DataDir.open(files, DATA)
     fail_operation(files, operation, "", errno.ENOSPC)
     with pytest.raises(FatalError, match="cannot create a store in /data: no space left on device"):
-        Storage.create(data_dir, METADATA)
+        create_store(data_dir)
 
 
 def test_a_creation_that_fails_at_its_last_step_does_not_count() -> None:
@@ -392,12 +411,12 @@ def test_a_creation_that_fails_at_its_last_step_does_not_count() -> None:
 
     files.on_operation = on_operation
     with pytest.raises(FatalError, match="cannot create a store in /data: input/output error"):
-        Storage.create(data_dir, METADATA)
+        create_store(data_dir)
     assert data_dir.is_fresh
 
 
 def test_a_raised_format_survives_a_crash_and_is_never_lowered() -> None:
-    files = started()
+    files = started(version=LEVEL_V2)
     data_dir = DataDir.open(files, DATA)
     assert data_dir.format_version == 1
     data_dir.upgrade_format(2)
@@ -407,7 +426,7 @@ def test_a_raised_format_survives_a_crash_and_is_never_lowered() -> None:
 
 
 def test_a_format_that_cannot_be_raised_stops_the_member() -> None:
-    files = started()
+    files = started(version=LEVEL_V2)
     data_dir = DataDir.open(files, DATA)
     fail_operation(files, "rename", f"{DATA}/etcdpy.format.tmp", errno.EIO)
     with pytest.raises(FatalError, match=r"cannot write /data/etcdpy\.format: input/output"):

@@ -80,8 +80,11 @@ def test_only_the_format_file_and_the_lock_are_outside(path: Path) -> None:
     assert names == {"etcdpy.store", "log", "snapshots"}
 
 
-def test_an_interrupted_creation_is_repeated() -> None:
-    for fault, files in interrupted(simulated, lambda files: create(DATA, files=files)):
+@pytest.mark.parametrize("is_alone", [True, False])
+def test_an_interrupted_creation_is_repeated(is_alone: bool) -> None:
+    for fault, files in interrupted(
+        simulated, lambda fs: create(DATA, files=fs, is_alone=is_alone)
+    ):
         store_id = find_id(DATA, files=files) or create(DATA, files=files, is_alone=False)
         assert find_id(DATA, files=files.crash(0.0)) == store_id, fault
 

@@ -38,9 +38,8 @@ KEEP_ALL = Limits(segment_bytes=400, wals_max=0, snapshots_max=0, memory_bytes=1
 
 
 def at_format_4() -> Member:
-    member = Member(simulated(), KEEP_ALL)
+    member = Member(simulated(), KEEP_ALL, V3_ALARMS)
     member.start()
-    member.data_dir.upgrade_format(V3_ALARMS)
     for _ in range(2):
         member.extend(4, size=100)
         member.extend(1)

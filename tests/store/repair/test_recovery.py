@@ -16,7 +16,7 @@ from etcdpy.store.wal.record import (
 from etcdpy.store.wal.writer import Limits
 from tests.store.helpers import (
     CONF,
-    DATA,
+    SNAPSHOTS,
     Member,
     entry,
     open_store,
@@ -27,7 +27,6 @@ from tests.store.helpers import (
     state_of,
 )
 
-SNAPSHOTS = f"{DATA}/snapshots"
 KEEP_ALL = Limits(segment_bytes=400, wals_max=0, snapshots_max=0)
 PURGE = Limits(segment_bytes=400, wals_max=1, snapshots_max=0)
 

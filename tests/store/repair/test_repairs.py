@@ -10,7 +10,7 @@ from etcdpy.base.levels import LATEST
 from etcdpy.consensus.messages import HardState
 from etcdpy.store.damage import DamagedStoreError, RepairKind
 from etcdpy.store.directory.format_file import READY, Format, read_format
-from etcdpy.store.directory.layout import FORMAT_NAME, LOG_NAME, SNAPSHOTS_NAME, STORE_NAME
+from etcdpy.store.directory.layout import FORMAT_NAME, STORE_NAME
 from etcdpy.store.findings import Repaired
 from etcdpy.store.wal.record import decode_batch, decode_segment_header
 from etcdpy.store.wal.segments import frames
@@ -18,6 +18,8 @@ from etcdpy.store.wal.writer import Limits
 from tests.harness.batching import sampled
 from tests.store.helpers import (
     DATA,
+    LOG,
+    SNAPSHOTS,
     Member,
     check_recovery,
     entry,
@@ -30,7 +32,6 @@ from tests.store.simulated_files import SimulatedFiles
 
 pytestmark = pytest.mark.slow
 
-LOG, SNAPSHOTS = f"{DATA}/{LOG_NAME}", f"{DATA}/{SNAPSHOTS_NAME}"
 ONE_SEGMENT = Limits(ahead_bytes=40, wals_max=0, snapshots_max=0)
 SEGMENTS = Limits(segment_bytes=400, ahead_bytes=60, wals_max=0, snapshots_max=0)
 LAYOUTS = pytest.mark.parametrize("limits", [ONE_SEGMENT, SEGMENTS], ids=["one", "several"])
@@ -39,9 +40,6 @@ LAYOUTS = pytest.mark.parametrize("limits", [ONE_SEGMENT, SEGMENTS], ids=["one",
 def started(limits: Limits, seed: int = 0) -> Member:
     member = Member(simulated(seed), limits)
     member.start()
-    member.data_dir.upgrade_format(LATEST)
-    member.stop()
-    member.start()  # this creates the lock file of the moved log
     return member
 
 

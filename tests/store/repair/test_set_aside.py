@@ -23,7 +23,7 @@ from etcdpy.store.storage import Storage
 from tests.store.helpers import (
     CONF,
     DATA,
-    METADATA,
+    create_store,
     entry,
     open_store,
     save_snapshot,
@@ -74,10 +74,7 @@ def create(files: Files, layout: Layout, version: int = V3_ENGINE) -> None:
     """Create a store with a log, a snapshot and each of the files that describe them."""
     with closing(DataDir.open(files, *layout)) as data_dir:
         assert data_dir.is_fresh
-        if version == V3_ENGINE:
-            data_dir.plan_creation(is_alone=True)
-        with closing(Storage.create(data_dir, METADATA)) as storage:
-            data_dir.upgrade_format(version)
+        with closing(create_store(data_dir, version=version)) as storage:
             storage.write(HardState(1, 1, 4), ENTRIES)
             storage.mark_persisted(HardState(1, 1, 4), ENTRIES)
             save_snapshot(storage, SnapshotMeta(2, 1, CONF), ENTRIES[:2])

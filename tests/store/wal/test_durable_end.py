@@ -7,7 +7,7 @@ from contextlib import closing
 import pytest
 
 from etcdpy.base.errors import FatalError
-from etcdpy.base.levels import V3_ENGINE
+from etcdpy.base.levels import LATEST, LEVEL_V2, V3_ENGINE
 from etcdpy.cli.etcdctl.commands.storage.data_dir import copy_store
 from etcdpy.store.damage import DamagedStoreError, RepairKind
 from etcdpy.store.directory.datadir import DataDir
@@ -16,6 +16,7 @@ from etcdpy.store.wal.durable_end import END_NAME, UNKNOWN_END, LogPosition, rea
 from tests.store.helpers import (
     AHEAD,
     DATA,
+    LOG,
     Member,
     check_recovery,
     entry,
@@ -27,12 +28,12 @@ from tests.store.helpers import (
 )
 from tests.store.simulated_files import SimulatedCrash, SimulatedFiles
 
-END_PATH = f"{DATA}/wal/{END_NAME}"
+END_PATH = f"{LOG}/{END_NAME}"
 
 
-def recorded_log(seed: int = 0) -> Member:
+def recorded_log(seed: int = 0, version: int = LATEST) -> Member:
     """Return a running member with several segments, whose end is recorded."""
-    member = Member(simulated(seed), AHEAD)
+    member = Member(simulated(seed), AHEAD, version=version)
     member.start()
     for count in range(9):
         member.extend(1 + count % 2, size=50)
@@ -74,7 +75,7 @@ def test_missing_last_segments_are_damage() -> None:
         files.remove(paths.pop())
         check_rejected(files, f"segment {len(paths) + 1:016x} is missing after {paths[-1]}")
     files.remove(paths.pop())
-    check_rejected(files, f"no segment in {DATA}/wal, although .*etcdpy salvage {DATA} FILE")
+    check_rejected(files, f"no segment in {LOG}, although .*etcdpy salvage {DATA} FILE")
 
 
 def test_a_wrong_log_directory_is_not_damage() -> None:
@@ -175,7 +176,7 @@ def test_a_full_disk_without_the_file_does_not_stop_a_start() -> None:
 
 
 def test_the_record_moves_with_the_log_and_is_part_of_a_copy() -> None:
-    member = recorded_log()
+    member = recorded_log(version=LEVEL_V2)
     member.data_dir.upgrade_format(V3_ENGINE)
     member.extend(1)
     member.storage.record_end()

@@ -7,14 +7,14 @@ import re
 
 import pytest
 
-from etcdpy.base.errors import FatalError
+from etcdpy.base.errors import ConfigError, FatalError
 from etcdpy.consensus.messages import HardState
 from etcdpy.store.findings import TornTail
 from etcdpy.store.wal.record import FRAME_HEADER_BYTES
 from etcdpy.store.wal.writer import Limits
 from tests.store.helpers import (
     AHEAD,
-    DATA,
+    LOG,
     SMALL,
     Member,
     State,
@@ -28,7 +28,6 @@ from tests.store.helpers import (
 from tests.store.simulated_files import SimulatedFiles
 
 pytestmark = pytest.mark.slow
-WAL = f"{DATA}/wal"
 PAGE_BYTES = 64
 #: Without preallocation, the file ends with its last frame.
 KEEP_ALL = Limits(segment_bytes=400, ahead_bytes=0, wals_max=0, snapshots_max=0)
@@ -234,7 +233,7 @@ def test_a_missing_segment_is_named(which: int) -> None:
     member, _ = small_log()
     path = segment_paths(member.files)[which]
     member.files.remove(path)
-    sequence = path.removeprefix(f"{WAL}/").partition("-")[0]
+    sequence = path.removeprefix(f"{LOG}/").partition("-")[0]
     with pytest.raises(FatalError, match=f"segment {sequence} is missing between"):
         recovered_state(member.files)
 
@@ -267,14 +266,16 @@ def test_bytes_after_the_end_of_a_segment_that_is_not_the_last_are_removed() -> 
     assert member.files.peek(path) == data
 
 
-def test_a_segment_of_another_store_is_rejected() -> None:
+@pytest.mark.parametrize(
+    ("position", "text"),
+    [(0, "belongs to another store"), (1, "{path}: belongs to another data directory")],
+)
+def test_a_segment_of_another_store_is_rejected(position: int, text: str) -> None:
     member, _ = small_log()
-    other = Member(simulated(2), KEEP_ALL)
-    other.start()
-    other.stop()
-    path = segment_paths(member.files)[0]
-    member.files.poke(path, other.files.peek(segment_paths(other.files)[0]))
-    with pytest.raises(FatalError, match=f"{path}: belongs to another data directory"):
+    other, _ = small_log(seed=2)
+    path = segment_paths(member.files)[position]
+    member.files.poke(path, other.files.peek(path))
+    with pytest.raises((ConfigError, FatalError), match=text.format(path=path)):
         recovered_state(member.files)
 
 
@@ -288,13 +289,13 @@ def test_a_renamed_segment_is_rejected() -> None:
 
 def test_an_unknown_file_is_reported_and_left_alone() -> None:
     member, states = small_log()
-    member.files.close(member.files.create(f"{WAL}/lost+found"))
+    member.files.close(member.files.create(f"{LOG}/lost+found"))
     data_dir, recovered = open_store(member.files, SMALL)
     assert [str(note) for note in recovered.findings] == [
-        f"found {WAL}/lost+found, which is not an etcdpy file: ignored"
+        f"found {LOG}/lost+found, which is not an etcdpy file: ignored"
     ]
     assert state_of(recovered) == states[-1]
-    assert "lost+found" in member.files.names(WAL)
+    assert "lost+found" in member.files.names(LOG)
     data_dir.close()
 
 
