@@ -108,7 +108,7 @@ _MODULES: dict[str, str] = {
     "AsyncClient": "etcdpy.client.async_client",
     "AsyncElection": "etcdpy.client.coordination.elections",
     "AsyncLease": "etcdpy.client.coordination.leases",
-    "AsyncListing": "etcdpy.client.async_iterators",
+    "AsyncListing": "etcdpy.client.listings",
     "AsyncLock": "etcdpy.client.coordination.locks",
     "AsyncMaintenance": "etcdpy.client.admin.maintenance",
     "AsyncMembers": "etcdpy.client.admin.members",
@@ -133,7 +133,7 @@ _MODULES: dict[str, str] = {
     "KeyValue": "etcdpy.client.results",
     "Lease": "etcdpy.client.coordination.leases",
     "LeaseInfo": "etcdpy.client.coordination.lease_state",
-    "Listing": "etcdpy.client.iterators",
+    "Listing": "etcdpy.client.listings",
     "Lock": "etcdpy.client.coordination.locks",
     "Maintenance": "etcdpy.client.admin.maintenance",
     "Member": "etcdpy.client.admin.member_calls",
@@ -163,13 +163,14 @@ if TYPE_CHECKING:
     from etcdpy.client.admin.member_calls import Member
     from etcdpy.client.admin.members import AsyncMembers, Members
     from etcdpy.client.async_client import AsyncClient
-    from etcdpy.client.async_iterators import AsyncListing, AsyncWatch
+    from etcdpy.client.async_iterators import AsyncWatch
     from etcdpy.client.client import Client
     from etcdpy.client.coordination.elections import AsyncElection, Election
     from etcdpy.client.coordination.lease_state import LeaseInfo
     from etcdpy.client.coordination.leases import AsyncLease, Lease
     from etcdpy.client.coordination.locks import AsyncLock, AsyncSemaphore, Lock, Semaphore
-    from etcdpy.client.iterators import Listing, Watch
+    from etcdpy.client.iterators import Watch
+    from etcdpy.client.listings import AsyncListing, Listing
     from etcdpy.client.results import (
         DeleteResult,
         Event,

@@ -45,7 +45,12 @@ its default is `True` or `False`, and otherwise has its usual type:
 SECTIONS = {
     "Servers": ("server.embedded.server", "server.embedded."),
     "Clients": ("client.client", "client.async_client"),
-    "Results and watches": ("client.results", "client.iterators", "client.async_iterators"),
+    "Results and watches": (
+        "client.results",
+        "client.listings",
+        "client.iterators",
+        "client.async_iterators",
+    ),
     "Views": ("client.views", "client.view_state"),
     "Transactions": ("client.txn",),
     "Leases, locks and elections": (
@@ -90,12 +95,25 @@ def _is_ours(value: object) -> bool:
     return isinstance(value, type) and value.__module__.startswith("etcdpy.")
 
 
+def _resolve_twin(owner: type, node: ast.stmt) -> ast.stmt:
+    """Return the `def` that an assignment from `etcdpy.client.twins` stands for, or the node."""
+    match node:
+        case ast.Assign(
+            value=ast.Call(ast.Name("blocking" | "converting"), [ast.Attribute() as name, *result])
+        ):
+            body = _source_of(owner.__module__)[1][name.value.id].body
+            twin = next(one for one in body if getattr(one, "name", "") == name.attr)
+            returns = result[0] if result else twin.returns
+            return ast.FunctionDef(twin.name, twin.args, twin.body, [], returns)
+    return node
+
+
 def _methods_of(kind: type) -> dict[str, tuple[type, Definition]]:
     """Return the constructor and the public methods and properties, including inherited ones."""
     return {
         node.name: (base, node)
         for base in filter(_is_ours, reversed(kind.__mro__))
-        for node in _node_of(base).body
+        for node in (_resolve_twin(base, statement) for statement in _node_of(base).body)
         if isinstance(node, Definition) and (node.name == "__init__" or node.name[0] != "_")
     }
 
@@ -122,7 +140,7 @@ def public_classes() -> list[type]:
 
 def _annotation(node: ast.expr) -> str:
     is_quoted = isinstance(node, ast.Constant) and isinstance(node.value, str)
-    return node.value if is_quoted else ast.unparse(node)
+    return node.value if is_quoted else ast.unparse(node).removeprefix("builtins.")
 
 
 def _parameters(arguments: ast.arguments) -> Iterator[str]:
@@ -168,7 +186,7 @@ def _fields(kind: type) -> Iterator[str]:
     for node in _node_of(kind).body:
         if isinstance(node, ast.AnnAssign):
             text = f"{ast.unparse(node.target)}: {_annotation(node.annotation)}"
-        elif isinstance(node, ast.Assign):
+        elif isinstance(_resolve_twin(kind, node), ast.Assign):
             text = ast.unparse(node)
         else:
             continue
@@ -279,10 +297,16 @@ def _describe(kind: type, public: list[type], earlier: list[type]) -> Iterator[s
     yield from _methods(kind, earlier)
 
 
+def _position(kind: type) -> tuple[str, int, bool]:
+    """Order classes as in their source, except that an asyncio class follows its blocking twin."""
+    node = _source_of(kind.__module__)[1].get(kind.__name__.removeprefix("Async"), _node_of(kind))
+    return kind.__module__, node.lineno, kind.__name__.startswith("Async")
+
+
 def generate() -> str:
     """Return the text of the page."""
     public = public_classes()
-    left = sorted(public, key=lambda kind: (kind.__module__, _node_of(kind).lineno))
+    left = sorted(public, key=_position)
     rows = (
         f"| {_names([*names])} | {_alternatives(kind)} |" for kind, names in USUAL_TYPES.items()
     )

@@ -13,7 +13,6 @@ from etcdpy.client.admin.members import AsyncMembers
 from etcdpy.client.aio import AsyncCaller
 from etcdpy.client.arguments import to_prefix_range, to_range
 from etcdpy.client.async_iterators import AsyncWatch
-from etcdpy.client.async_kv_methods import AsyncKvMethods
 from etcdpy.client.async_runtime import AsyncRuntime
 from etcdpy.client.coordination import lease_state
 from etcdpy.client.coordination.contender import Contender, ContenderSpec
@@ -23,6 +22,7 @@ from etcdpy.client.coordination.leases import AsyncLease, LeaseSpec
 from etcdpy.client.coordination.locks import AsyncLock, AsyncSemaphore
 from etcdpy.client.endpoint_sync import EndpointSync
 from etcdpy.client.environment import arguments_from_env
+from etcdpy.client.kv_methods import AsyncKvMethods
 from etcdpy.client.results import Event
 from etcdpy.client.settings import (
     DEFAULT_ENDPOINT,

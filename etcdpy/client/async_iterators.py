@@ -1,4 +1,4 @@
-"""The iterators that `AsyncClient` returns: `AsyncListing` for keys and `AsyncWatch` for events."""
+"""`AsyncWatch`, the iterator over events that `AsyncClient` returns."""
 
 import weakref
 from collections.abc import Generator
@@ -10,8 +10,7 @@ from etcdpy.client.aio import AsyncCaller
 from etcdpy.client.arguments import to_timeout_s
 from etcdpy.client.core.aio_streams import AsyncWatcher
 from etcdpy.client.core.streams import StreamError
-from etcdpy.client.paged_read import PagedRead
-from etcdpy.client.results import Event, KeyValue
+from etcdpy.client.results import Event
 from etcdpy.client.watch_state import (
     CHECK_TIMEOUT_S,
     WATCH_ID,
@@ -20,53 +19,6 @@ from etcdpy.client.watch_state import (
     poll_deadline_s,
 )
 from etcdpy.exceptions import ClientClosedError, RequestError
-
-
-class AsyncListing:
-    """An asynchronous iterator over the pairs of a key range, like `Listing`.
-
-    It fetches its first page when it is awaited or first iterated.
-    """
-
-    __slots__ = ("_caller", "_read", "_timeout")
-
-    def __init__(self, caller: AsyncCaller, read: PagedRead, timeout: float | None, /) -> None:
-        to_timeout_s(timeout, None)
-        self._caller = caller
-        self._read = read
-        self._timeout = timeout
-
-    @property
-    def revision(self) -> int:
-        """The revision of the snapshot. Watch from `revision + 1` to get every later change."""
-        if not self._read.revision:
-            raise RuntimeError("the revision is not known yet; await or iterate the listing first")
-        return self._read.revision
-
-    def __await__(self) -> Generator[Any, None, Self]:
-        return self._fill().__await__()
-
-    def __aiter__(self) -> Self:
-        return self
-
-    async def __anext__(self) -> KeyValue:
-        if not self._read.kvs:
-            await self._fill()
-            if not self._read.kvs:
-                raise StopAsyncIteration
-        return self._read.kvs.popleft()
-
-    def __repr__(self) -> str:
-        return self._read.describe("AsyncListing")
-
-    async def _fill(self) -> Self:
-        while self._read.needs_page:
-            try:
-                await self._caller.run(self._read.next_call(), self._timeout)
-            except RequestError as error:
-                if not self._read.should_retry(error):
-                    raise
-        return self
 
 
 class AsyncWatch:

@@ -1,4 +1,4 @@
-"""The iterators that `Client` returns: `Listing` for keys and `Watch` for events."""
+"""`Watch`, the iterator over events that `Client` returns."""
 
 import threading
 import weakref
@@ -8,8 +8,7 @@ from etcdpy.base.system.real_clock import monotonic
 from etcdpy.client.arguments import to_timeout_s
 from etcdpy.client.blocking import Caller
 from etcdpy.client.core.streams import StreamError, Watcher
-from etcdpy.client.paged_read import PagedRead
-from etcdpy.client.results import Event, KeyValue
+from etcdpy.client.results import Event
 from etcdpy.client.watch_state import (
     CHECK_TIMEOUT_S,
     WATCH_ID,
@@ -18,49 +17,6 @@ from etcdpy.client.watch_state import (
     poll_deadline_s,
 )
 from etcdpy.exceptions import ClientClosedError, RequestError
-
-
-class Listing:
-    """An iterator over the pairs of a key range, from `Client.get_prefix` or `Client.get_range`.
-
-    It fetches one page at a time, all at the same revision, so it is a consistent snapshot. If that
-    revision is compacted meanwhile, the iteration raises CompactedError. After any other error, it
-    can be continued.
-    """
-
-    __slots__ = ("_caller", "_read", "_timeout")
-
-    def __init__(self, caller: Caller, read: PagedRead, timeout: float | None, /) -> None:
-        self._caller = caller
-        self._read = read
-        self._timeout = timeout
-        self._fill()
-
-    @property
-    def revision(self) -> int:
-        """The revision of the snapshot. Watch from `revision + 1` to get every later change."""
-        return self._read.revision
-
-    def __iter__(self) -> Self:
-        return self
-
-    def __next__(self) -> KeyValue:
-        if not self._read.kvs:
-            self._fill()
-            if not self._read.kvs:
-                raise StopIteration
-        return self._read.kvs.popleft()
-
-    def __repr__(self) -> str:
-        return self._read.describe("Listing")
-
-    def _fill(self) -> None:
-        while self._read.needs_page:
-            try:
-                self._caller.run(self._read.next_call(), self._timeout)
-            except RequestError as error:
-                if not self._read.should_retry(error):
-                    raise
 
 
 class Watch:

@@ -1,26 +1,25 @@
-"""The reads and writes of `Client`. Keep them in step with `async_kv_methods`."""
+"""The reads and writes of `AsyncClient` and `Client`."""
 
 from collections.abc import Callable, Iterable
 from typing import Literal
 
 from etcdpy.client import kv, writes
 from etcdpy.client.arguments import to_prefix_range, to_range
-from etcdpy.client.blocking import Caller
 from etcdpy.client.coordination.leases import AsyncLease, Lease
-from etcdpy.client.iterators import Listing
+from etcdpy.client.listings import AsyncListing, Listing
 from etcdpy.client.paged_read import PagedRead, RevisionFilter
 from etcdpy.client.results import DeleteResult, GetResult, KeyValue, PutResult, TxnResult
-from etcdpy.client.runtime import Runtime, finish
+from etcdpy.client.runtime import Runtime
+from etcdpy.client.twins import blocking, converting
 from etcdpy.client.txn import Compare, Operation, txn
 
 
-class KvMethods:
-    """The base class of `Client`, whose constructor sets the attributes."""
+class AsyncKvMethods:
+    """The base class of `AsyncClient`, whose constructor sets the runtime."""
 
-    _caller: Caller
     _runtime: Runtime
 
-    def get(
+    async def get(
         self,
         key: str | bytes,
         *,
@@ -35,9 +34,9 @@ class KvMethods:
 
         Raises: CompactedError or FutureRevisionError if `revision` is not available.
         """
-        return self._caller.run(kv.get(key, revision, serializable), timeout)
+        return await self._runtime.run(kv.get(key, revision, serializable), timeout)
 
-    def get_result(
+    async def get_result(
         self,
         key: str | bytes,
         *,
@@ -46,7 +45,7 @@ class KvMethods:
         timeout: float | None = None,
     ) -> GetResult:
         """Like `get`, but the result has the revision of the read, even if the key is missing."""
-        return self._caller.run(kv.get_result(key, revision, serializable), timeout)
+        return await self._runtime.run(kv.get_result(key, revision, serializable), timeout)
 
     def get_prefix(
         self,
@@ -63,7 +62,7 @@ class KvMethods:
         min_create_revision: int | None = None,
         max_create_revision: int | None = None,
         timeout: float | None = None,
-    ) -> Listing:
+    ) -> AsyncListing:
         """Return an iterator over the keys with a prefix, in byte order and at one revision.
 
         The empty prefix selects all keys. `keys_only` leaves the values empty, `limit` is the
@@ -85,7 +84,7 @@ class KvMethods:
                 min_mod_revision, max_mod_revision, min_create_revision, max_create_revision
             ),
         )
-        return Listing(self._caller, read, timeout)
+        return AsyncListing(self._runtime, read, timeout)
 
     def get_range(
         self,
@@ -103,7 +102,7 @@ class KvMethods:
         min_create_revision: int | None = None,
         max_create_revision: int | None = None,
         timeout: float | None = None,
-    ) -> Listing:
+    ) -> AsyncListing:
         """Like `get_prefix`, for the keys with start <= key < end. An end of None is unlimited."""
         read = PagedRead(
             to_range(start, end),
@@ -117,9 +116,9 @@ class KvMethods:
                 min_mod_revision, max_mod_revision, min_create_revision, max_create_revision
             ),
         )
-        return Listing(self._caller, read, timeout)
+        return AsyncListing(self._runtime, read, timeout)
 
-    def count_prefix(
+    async def count_prefix(
         self,
         prefix: str | bytes,
         *,
@@ -128,9 +127,11 @@ class KvMethods:
         timeout: float | None = None,
     ) -> int:
         """Return the number of keys with a prefix, without transferring them."""
-        return self._caller.run(kv.count(to_prefix_range(prefix), revision, serializable), timeout)
+        return await self._runtime.run(
+            kv.count(to_prefix_range(prefix), revision, serializable), timeout
+        )
 
-    def count_range(
+    async def count_range(
         self,
         start: str | bytes,
         end: str | bytes | None,
@@ -140,9 +141,11 @@ class KvMethods:
         timeout: float | None = None,
     ) -> int:
         """Return the number of keys with start <= key < end. An end of None is unlimited."""
-        return self._caller.run(kv.count(to_range(start, end), revision, serializable), timeout)
+        return await self._runtime.run(
+            kv.count(to_range(start, end), revision, serializable), timeout
+        )
 
-    def put(
+    async def put(
         self,
         key: str | bytes,
         value: str | bytes,
@@ -163,14 +166,12 @@ class KvMethods:
         Raises: LeaseNotFoundError, NoSpaceError.
         """
         if ttl is None:
-            return self._caller.run(kv.put(key, value, lease, prev_kv), timeout)
-        return finish(
-            writes.put_with_ttl(
-                self._runtime, key, value, lease=lease, ttl=ttl, prev_kv=prev_kv, timeout=timeout
-            )
+            return await self._runtime.run(kv.put(key, value, lease, prev_kv), timeout)
+        return await writes.put_with_ttl(
+            self._runtime, key, value, lease=lease, ttl=ttl, prev_kv=prev_kv, timeout=timeout
         )
 
-    def put_if_absent(
+    async def put_if_absent(
         self,
         key: str | bytes,
         value: str | bytes,
@@ -180,11 +181,11 @@ class KvMethods:
         timeout: float | None = None,
     ) -> bool:
         """Like `put`, but only if the key does not exist. Return whether it was created."""
-        return finish(
-            writes.put_if_absent(self._runtime, key, value, lease=lease, ttl=ttl, timeout=timeout)
+        return await writes.put_if_absent(
+            self._runtime, key, value, lease=lease, ttl=ttl, timeout=timeout
         )
 
-    def update(
+    async def update(
         self,
         key: str | bytes,
         function: Callable[[bytes | None], str | bytes],
@@ -200,21 +201,21 @@ class KvMethods:
         The update is never applied twice. If a response is lost and the client cannot establish
         the outcome, the error has `may_have_applied` set.
         """
-        return finish(writes.update(self._runtime, key, function, timeout))
+        return await writes.update(self._runtime, key, function, timeout)
 
-    def delete(
+    async def delete(
         self, key: str | bytes, *, prev_kv: bool = False, timeout: float | None = None
     ) -> DeleteResult:
         """Delete a key. The result is false if it did not exist; `prev_kv` adds the old pair."""
-        return self._caller.run(kv.delete(kv.single(key), prev_kv), timeout)
+        return await self._runtime.run(kv.delete(kv.single(key), prev_kv), timeout)
 
-    def delete_prefix(
+    async def delete_prefix(
         self, prefix: str | bytes, *, prev_kv: bool = False, timeout: float | None = None
     ) -> DeleteResult:
         """Delete all keys with a prefix atomically. An empty prefix raises ValueError."""
-        return self._caller.run(kv.delete(kv.deleted_prefix(prefix), prev_kv), timeout)
+        return await self._runtime.run(kv.delete(kv.deleted_prefix(prefix), prev_kv), timeout)
 
-    def delete_range(
+    async def delete_range(
         self,
         start: str | bytes,
         end: str | bytes | None,
@@ -223,9 +224,9 @@ class KvMethods:
         timeout: float | None = None,
     ) -> DeleteResult:
         """Delete the keys with start <= key < end atomically. An end of None is unlimited."""
-        return self._caller.run(kv.delete(to_range(start, end), prev_kv), timeout)
+        return await self._runtime.run(kv.delete(to_range(start, end), prev_kv), timeout)
 
-    def txn(
+    async def txn(
         self,
         *,
         compare: Iterable[Compare] = (),
@@ -239,13 +240,34 @@ class KvMethods:
 
             txn(compare=[Key("a").version == 0], success=[Put("a", "1")], failure=[Get("a")])
         """
-        return self._caller.run(txn(compare, success, failure), timeout)
+        return await self._runtime.run(txn(compare, success, failure), timeout)
 
-    def compact(
+    async def compact(
         self, revision: int, *, physical: bool = False, timeout: float | None = None
     ) -> None:
         """Discard the history before `revision`. With `physical`, wait until it has been removed.
 
         Raises: CompactedError if that revision is already compacted, FutureRevisionError.
         """
-        self._caller.run(kv.compact(revision, physical), timeout)
+        await self._runtime.run(kv.compact(revision, physical), timeout)
+
+
+class KvMethods:
+    """The base class of `Client`, whose constructor sets the runtime."""
+
+    _runtime: Runtime
+
+    get = blocking(AsyncKvMethods.get)
+    get_result = blocking(AsyncKvMethods.get_result)
+    get_prefix = converting(AsyncKvMethods.get_prefix, Listing)
+    get_range = converting(AsyncKvMethods.get_range, Listing)
+    count_prefix = blocking(AsyncKvMethods.count_prefix)
+    count_range = blocking(AsyncKvMethods.count_range)
+    put = blocking(AsyncKvMethods.put)
+    put_if_absent = blocking(AsyncKvMethods.put_if_absent)
+    update = blocking(AsyncKvMethods.update)
+    delete = blocking(AsyncKvMethods.delete)
+    delete_prefix = blocking(AsyncKvMethods.delete_prefix)
+    delete_range = blocking(AsyncKvMethods.delete_range)
+    txn = blocking(AsyncKvMethods.txn)
+    compact = blocking(AsyncKvMethods.compact)

@@ -264,6 +264,12 @@ def test_the_blocking_and_async_classes_have_the_same_signatures(name):
     assert describe(getattr(etcdpy, name)) == describe(getattr(etcdpy, f"Async{name}"))
 
 
+def test_a_method_defined_from_its_twin_looks_like_a_blocking_method():
+    assert not inspect.iscoroutinefunction(inspect.unwrap(etcdpy.Client.get))  # as mocks check it
+    with etcdpy.Client() as client, pytest.raises(TypeError, match=r"^Auth.get_user\(\) missing"):
+        client.auth.get_user()
+
+
 def test_results_are_immutable_and_picklable():
     event = etcdpy.Event(etcdpy.EventType.PUT, etcdpy.KeyValue(b"a", b"1", 2, 3, 4, 0), None)
     assert pickle.loads(pickle.dumps(event)) == event

@@ -6,69 +6,8 @@ from etcdpy.client.admin import maintenance_calls as calls
 from etcdpy.client.admin.maintenance_calls import Alarm, HashResult, MemberStatus
 from etcdpy.client.admin.member_calls import Member
 from etcdpy.client.admin.snapshot import save
-from etcdpy.client.runtime import Runtime, finish, run_at
-
-
-class Maintenance:
-    """`Client.maintenance`: status, alarms, backups and other maintenance.
-
-    A method with an `endpoint` concerns one member: the one at that URL, which is reached with the
-    client's TLS settings and credentials, or by default the one that the client is using.
-    """
-
-    def __init__(self, runtime: Runtime) -> None:
-        self._runtime = runtime
-
-    def status(self, *, endpoint: str | None = None, timeout: float | None = None) -> MemberStatus:
-        """Return a member's version, size and Raft state."""
-        return finish(run_at(self._runtime, endpoint, calls.status(), timeout))
-
-    def alarms(self, *, timeout: float | None = None) -> list[Alarm]:
-        """Return the active alarms of the cluster."""
-        return finish(self._runtime.run(calls.alarms(), timeout))
-
-    def disarm(self, alarm: Alarm | None = None, *, timeout: float | None = None) -> list[Alarm]:
-        """Deactivate one alarm, or by default all, and return those that were active."""
-        return finish(calls.disarm(self._runtime, alarm, timeout))
-
-    def defragment(self, *, endpoint: str | None = None, timeout: float | None = None) -> None:
-        """Free the space that compaction has left unused in one member's database."""
-        finish(run_at(self._runtime, endpoint, calls.defragment(), timeout))
-
-    def hash_kv(
-        self,
-        *,
-        revision: int | None = None,
-        endpoint: str | None = None,
-        timeout: float | None = None,
-    ) -> HashResult:
-        """Return the checksum of a member's key history up to `revision`, by default the latest.
-
-        Raises: CompactedError, FutureRevisionError.
-        """
-        return finish(run_at(self._runtime, endpoint, calls.hash_kv(revision), timeout))
-
-    def move_leader(self, member: int | Member, *, timeout: float | None = None) -> None:
-        """Make another voting member the leader. The current one must be among the endpoints."""
-        finish(calls.move_leader(self._runtime, member, timeout))
-
-    def snapshot(
-        self,
-        path: str | os.PathLike[str],
-        *,
-        endpoint: str | None = None,
-        timeout: float | None = None,
-    ) -> int:
-        """Save a backup of both APIs for `etcdutl snapshot restore`; return its size in bytes.
-
-        The file replaces `path` only after its hash is verified and it is synced to disk. Only its
-        owner can read it. `timeout` limits each pause in the transfer, not the whole transfer.
-        If v2 authentication is enabled and the client is not also v2's root user, the backup lacks
-        the v2 data, and a warning is logged.
-
-        Raises: OSError if the file cannot be written.
-        """
-        return finish(save(self._runtime, path, endpoint, timeout))
+from etcdpy.client.runtime import Runtime, run_at
+from etcdpy.client.twins import blocking
 
 
 class AsyncMaintenance:
@@ -137,3 +76,22 @@ class AsyncMaintenance:
         Raises: OSError if the file cannot be written.
         """
         return await save(self._runtime, path, endpoint, timeout)
+
+
+class Maintenance:
+    """`Client.maintenance`: status, alarms, backups and other maintenance.
+
+    A method with an `endpoint` concerns one member: the one at that URL, which is reached with the
+    client's TLS settings and credentials, or by default the one that the client is using.
+    """
+
+    def __init__(self, runtime: Runtime) -> None:
+        self._runtime = runtime
+
+    status = blocking(AsyncMaintenance.status)
+    alarms = blocking(AsyncMaintenance.alarms)
+    disarm = blocking(AsyncMaintenance.disarm)
+    defragment = blocking(AsyncMaintenance.defragment)
+    hash_kv = blocking(AsyncMaintenance.hash_kv)
+    move_leader = blocking(AsyncMaintenance.move_leader)
+    snapshot = blocking(AsyncMaintenance.snapshot)

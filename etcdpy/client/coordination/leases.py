@@ -8,6 +8,7 @@ from etcdpy.client.arguments import to_lease_id
 from etcdpy.client.coordination.keeper import Keeper, check_callback
 from etcdpy.client.coordination.lease_state import LeaseInfo, LeaseState
 from etcdpy.client.runtime import finish
+from etcdpy.client.twins import blocking
 
 
 class LeaseSpec(NamedTuple):
@@ -94,43 +95,6 @@ class _Lease:
             await self._keeper.revoke(self._state, None)
 
 
-class Lease(_Lease):
-    """A lease from `Client.lease` or `Client.attach_lease`. Its keys are deleted when it ends.
-
-    Leaving a `with` block revokes the lease. Closing the client only stops the renewals, so the
-    keys remain until the TTL has passed.
-    """
-
-    def __init__(self, keeper: Keeper, spec: LeaseSpec) -> None:
-        super().__init__(keeper, spec)
-        finish(self._start())
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
-        finish(self._exit(error))
-
-    def wait_lost(self, timeout: float | None = None) -> bool:
-        """Wait until `is_lost` is true or the timeout has passed, and return `is_lost`."""
-        return finish(self._keeper.wait_lost(self._state, timeout))
-
-    def refresh(self, *, timeout: float | None = None) -> None:
-        """Renew the lease once, which restarts its TTL. Raises: LeaseLostError."""
-        finish(self._keeper.refresh(self._state, timeout))
-
-    def time_to_live(self, *, keys: bool = False, timeout: float | None = None) -> LeaseInfo:
-        """Return the remaining TTL, and with `keys` the attached keys.
-
-        Raises: LeaseNotFoundError.
-        """
-        return finish(self._keeper.look_up(self._state, timeout, keys=keys))
-
-    def revoke(self, *, timeout: float | None = None) -> None:
-        """Revoke the lease and delete its keys. It is not an error if the lease is already gone."""
-        finish(self._keeper.revoke(self._state, timeout))
-
-
 class AsyncLease(_Lease):
     """A lease from `AsyncClient.lease` or `attach_lease`, granted when it is awaited or entered.
 
@@ -165,3 +129,26 @@ class AsyncLease(_Lease):
     async def revoke(self, *, timeout: float | None = None) -> None:
         """Revoke the lease and delete its keys. It is not an error if the lease is already gone."""
         await self._keeper.revoke(self._state, timeout)
+
+
+class Lease(_Lease):
+    """A lease from `Client.lease` or `Client.attach_lease`. Its keys are deleted when it ends.
+
+    Leaving a `with` block revokes the lease. Closing the client only stops the renewals, so the
+    keys remain until the TTL has passed.
+    """
+
+    def __init__(self, keeper: Keeper, spec: LeaseSpec) -> None:
+        super().__init__(keeper, spec)
+        finish(self._start())
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        finish(self._exit(error))
+
+    wait_lost = blocking(AsyncLease.wait_lost)
+    refresh = blocking(AsyncLease.refresh)
+    time_to_live = blocking(AsyncLease.time_to_live)
+    revoke = blocking(AsyncLease.revoke)

@@ -5,6 +5,7 @@ from typing import Self
 from etcdpy.client.coordination.contender import Contender
 from etcdpy.client.coordination.leases import AsyncLease, Lease, LeaseSpec
 from etcdpy.client.runtime import finish
+from etcdpy.client.twins import blocking
 from etcdpy.client.txn import Compare
 
 
@@ -67,52 +68,6 @@ class _Lock(Holder):
         return self._is_held()
 
 
-class Lock(_Lock):
-    """A fair distributed lock from `Client.lock`, compatible with `etcdctl lock` and Go's Mutex.
-
-    It can be acquired repeatedly and shared by threads, but it is not reentrant. Leaving a `with`
-    block releases it, and raises LeaseLostError if it was lost, unless another exception is
-    propagating. Closing the client releases it as well.
-    """
-
-    @property
-    def lease(self) -> Lease:
-        """The holder's lease. Keys attached to it are deleted on a release or a loss.
-
-        Raises: RuntimeError unless acquired.
-        """
-        return Lease(self._contender.keeper, self._lease_spec())
-
-    def __enter__(self) -> Self:
-        self.acquire()
-        return self
-
-    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
-        finish(self._contender.release_on_exit(error))
-
-    def acquire(self, *, blocking: bool = True, timeout: float | None = None) -> bool:
-        """Wait for the lock and return true. With `blocking=False`, return false if it is taken.
-
-        `timeout` limits the wait for other holders, and defaults to that of `Client.lock`. Each
-        request is limited by the client's timeout. A failed attempt leaves the queue.
-
-        Raises: LockTimeoutError; LeaseLostError if the lease ends during the wait; RuntimeError if
-        this thread has acquired it already in the same `contextvars` context.
-        """
-        return finish(self._contender.acquire(self, b"", timeout, blocking=blocking))
-
-    def release(self, *, timeout: float | None = None) -> None:
-        """Release the lock. If that fails, the client keeps trying until the lease expires.
-
-        Raises: LeaseLostError if it was lost before; RuntimeError unless acquired.
-        """
-        finish(self._contender.release(timeout))
-
-    def wait_lost(self, timeout: float | None = None) -> bool:
-        """Wait until the lock is lost or released or the timeout has passed; return `is_lost`."""
-        return finish(self._contender.wait_lost(timeout))
-
-
 class AsyncLock(_Lock):
     """A fair distributed lock from `AsyncClient.lock`, compatible with `etcdctl lock`.
 
@@ -158,6 +113,44 @@ class AsyncLock(_Lock):
     async def wait_lost(self, timeout: float | None = None) -> bool:
         """Wait until the lock is lost or released or the timeout has passed; return `is_lost`."""
         return await self._contender.wait_lost(timeout)
+
+
+class Lock(_Lock):
+    """A fair distributed lock from `Client.lock`, compatible with `etcdctl lock` and Go's Mutex.
+
+    It can be acquired repeatedly and shared by threads, but it is not reentrant. Leaving a `with`
+    block releases it, and raises LeaseLostError if it was lost, unless another exception is
+    propagating. Closing the client releases it as well.
+    """
+
+    @property
+    def lease(self) -> Lease:
+        """The holder's lease. Keys attached to it are deleted on a release or a loss.
+
+        Raises: RuntimeError unless acquired.
+        """
+        return Lease(self._contender.keeper, self._lease_spec())
+
+    def __enter__(self) -> Self:
+        self.acquire()
+        return self
+
+    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        finish(self._contender.release_on_exit(error))
+
+    def acquire(self, *, blocking: bool = True, timeout: float | None = None) -> bool:
+        """Wait for the lock and return true. With `blocking=False`, return false if it is taken.
+
+        `timeout` limits the wait for other holders, and defaults to that of `Client.lock`. Each
+        request is limited by the client's timeout. A failed attempt leaves the queue.
+
+        Raises: LockTimeoutError; LeaseLostError if the lease ends during the wait; RuntimeError if
+        this thread has acquired it already in the same `contextvars` context.
+        """
+        return finish(self._contender.acquire(self, b"", timeout, blocking=blocking))
+
+    release = blocking(AsyncLock.release)
+    wait_lost = blocking(AsyncLock.wait_lost)
 
 
 class Semaphore(Lock):
