@@ -33,9 +33,11 @@ PAGE_BYTES = 64
 KEEP_ALL = Limits(segment_bytes=400, ahead_bytes=0, wals_max=0, snapshots_max=0)
 
 
-def small_log(frame_count: int = 9, limits: Limits = KEEP_ALL) -> tuple[Member, list[State]]:
+def small_log(
+    frame_count: int = 9, limits: Limits = KEEP_ALL, seed: int = 1
+) -> tuple[Member, list[State]]:
     """Return a stopped member, and its state after each frame."""
-    member = Member(simulated(1, PAGE_BYTES), limits)
+    member = Member(simulated(seed, PAGE_BYTES), limits)
     member.start()
     states = [member.state]
     for count in range(frame_count):
