@@ -94,12 +94,12 @@ def test_each_head_gets_the_full_timeout() -> None:
 
 
 def test_a_stalled_upload_that_others_wait_for_is_told_why_it_is_rejected() -> None:
-    head = b"PUT /v2/raw/a HTTP/1.1\r\nHost: x\r\nContent-Length: 90000\r\n\r\n"
+    head = b"PUT /v2/raw/a HTTP/1.1\r\nHost: x\r\nContent-Length: 900000\r\n\r\n"
 
     async def main() -> None:
         stalled, waiting = await connect(LimitCounts()), RecordingTransport()
         server = stalled.protocol.server
-        server.large_requests = LargeRequests(server.loop, 160_000)
+        server.large_requests = LargeRequests(server.loop, 1_600_000)
         waiting.protocol = Connection(server, CLEARTEXT, HeadReader(is_muxed=False))
         waiting.protocol.connection_made(waiting)
         stalled.protocol.data_received(head + b"a" * 100)
@@ -108,7 +108,7 @@ def test_a_stalled_upload_that_others_wait_for_is_told_why_it_is_rejected() -> N
         await asyncio.sleep(STALL_S + 3)
         assert stalled.written.startswith(b"HTTP/1.1 429 Too Many Requests")
         assert b"no memory for this body" in stalled.written.partition(b"\r\n\r\n")[2]
-        waiting.protocol.data_received(b"a" * 90000)
+        waiting.protocol.data_received(b"a" * 900000)
         await asyncio.sleep(1)
         assert waiting.written.startswith(b"HTTP/1.1 201")
 
