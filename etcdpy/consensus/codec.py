@@ -225,7 +225,7 @@ def _check_snapshot(message: Message) -> None:
     _require(message.snapshot.term <= message.term, "snapshot term exceeds the message term")
     entries = message.entries
     _require(
-        all(len(entry.data) == terms.VALUE_BYTES for entry in entries)
+        all(len(entry.data) == terms.FINGERPRINT_BYTES for entry in entries)
         and terms.is_valid(terms.from_entries(entries))
         and (not entries or entries[-1].term <= message.term),
         "invalid term history",

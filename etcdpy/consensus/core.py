@@ -228,7 +228,7 @@ class Raft:
             has_leader = (
                 state.leader_id != 0 and state.election_elapsed < state.config.election_ticks
             )
-            if has_leader and message.hint != election.HINT_TRANSFER:
+            if has_leader and not message.is_transfer:
                 return False
             if kind is MessageKind.PRE_VOTE:
                 return True  # a pre-vote carries a term that has not started yet

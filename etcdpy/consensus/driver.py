@@ -312,9 +312,9 @@ class Driver:
         """Start a batch. During a write, whose completion does that, only continue to apply."""
         self._is_scheduled = False
         if not self._is_stopped and not self._pump.is_persisting:
-            self._guard(self._begin)
+            self._run_or_fail(self._begin)
         elif not self._is_stopped and isinstance(self._writing, Persist) and self._pump.can_resume:
-            self._guard(partial(self._do, self._pump.resume()))
+            self._run_or_fail(partial(self._do, self._pump.resume()))
             self.schedule()
 
     def _begin(self) -> None:
@@ -399,7 +399,7 @@ class Driver:
             return True
         if self._is_sending:  # flush the messages first, so that peers write in parallel
             self._position -= 1
-            self._loop.call_soon(self._guard, self._execute)
+            self._loop.call_soon(self._run_or_fail, self._execute)
             return False
         writer.write_inline(partial(storage.write, *action))
         storage.mark_persisted(*action)
@@ -407,7 +407,7 @@ class Driver:
 
     def _flushed(self, error: Exception | None) -> None:
         assert error is None or isinstance(error, OSError)
-        self._guard(partial(self._end_write, error))
+        self._run_or_fail(partial(self._end_write, error))
 
     def _end_write(self, error: OSError | None) -> None:
         self._storage.end_write(error)
@@ -418,7 +418,7 @@ class Driver:
         if error is not None:
             self._fail(error)
         else:
-            self._guard(self._finish_write)
+            self._run_or_fail(self._finish_write)
 
     def _finish_write(self) -> None:
         written, self._writing = self._writing, None
@@ -432,7 +432,7 @@ class Driver:
 
     # ---- failure
 
-    def _guard(self, part: Callable[[], None]) -> None:
+    def _run_or_fail(self, part: Callable[[], None]) -> None:
         """Run part of a batch, treating any exception as fatal for the member."""
         try:
             if not self._has_failed:  # it may have failed after this callback was scheduled

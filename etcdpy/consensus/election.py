@@ -16,12 +16,10 @@ Source: Raft (thesis), sections 4.2.3, 6.2, 9.6, 3.10.
 """
 
 from etcdpy.consensus import log_conflicts, membership, replication, retention
-from etcdpy.consensus.messages import EntryKind, Message, MessageKind, Role
+from etcdpy.consensus.messages import HINT_TRANSFER, EntryKind, Message, MessageKind, Role
 from etcdpy.consensus.quorum import VoteResult, majority, vote_result
 from etcdpy.consensus.state import State
 
-# Message.hint of a vote request that is part of a leadership transfer.
-HINT_TRANSFER = 1
 # A member whose apply is stuck waits this many more election timeouts, so that another one wins.
 # It must still campaign in the end, because it may be the only one whose log is long enough.
 _STUCK_TIMEOUTS = 3
@@ -70,8 +68,8 @@ def _tick_leader(state: State) -> None:
 def _check_quorum(state: State) -> None:
     """Step down unless a quorum of voters has been active since the last check."""
     active: set[int] = set()
-    stalled = state.sightings.stalled_peers.intersection(state.voters)
-    state.sightings.stalled_peers.clear()
+    stalled = state.observations.stalled_peers.intersection(state.voters)
+    state.observations.stalled_peers.clear()
     for member_id, progress in state.progress.items():
         if member_id in state.voters and (member_id == state.id or progress.is_recent_active):
             active.add(member_id)
@@ -156,12 +154,12 @@ def _test_disk_early(state: State) -> None:
 
 
 def _is_leader_stalled(state: State) -> bool:
-    return state.sightings.is_leader_stalled and state.sightings.confirmed_leader[1] != 0
+    return state.observations.is_leader_stalled and state.observations.confirmed_leader[1] != 0
 
 
 def _has_slow_write(state: State, timeouts: int) -> bool:
     """Return whether a slow write has ended within this many election timeouts."""
-    slow_tick = state.sightings.slow_write_tick
+    slow_tick = state.observations.slow_write_tick
     return (
         slow_tick is not None and state.ticks - slow_tick < timeouts * state.config.election_ticks
     )
@@ -196,7 +194,7 @@ def on_vote_request(state: State, message: Message) -> None:
     Source: Raft (extended), sections 5.2 and 5.4.1.
     """
     is_pre_vote = message.kind is MessageKind.PRE_VOTE
-    state.counters.transfers_seen += message.hint == HINT_TRANSFER
+    state.counters.transfers_seen += message.is_transfer
     is_free = (
         state.vote == message.sender
         or (state.vote == 0 and state.leader_id == 0)
@@ -226,7 +224,7 @@ def respond_to_vote(state: State, request: Message, *, is_granted: bool) -> None
         term=request.term if is_granted else state.term,
         log_term=log_term,
         commit=commit,
-        hint=log.terms.value_of(log_term),
+        hint=log.terms.fingerprint_of(log_term),
         is_rejected=not is_granted,
     )
 
@@ -260,7 +258,7 @@ def learn_commit(state: State, message: Message) -> None:
     log = state.log
     if message.commit <= log.commit or log.find_term(message.commit) != message.log_term:
         return
-    if log_conflicts.find_second_leader(log, message.log_term, message.hint):
+    if log_conflicts.find_second_leader(log, message.log_term, message.fingerprint):
         return  # not the same entry; a leader's messages will decide which one to quarantine
     log.commit_to(message.commit)
     is_campaigning = state.role in (Role.PRE_CANDIDATE, Role.CANDIDATE)
@@ -310,7 +308,7 @@ def transfer_leadership(state: State, to: int) -> None:
 
 def on_transfer(state: State, message: Message) -> None:
     """Handle another member's request for a leadership transfer, as leader."""
-    transfer_leadership(state, message.index)
+    transfer_leadership(state, message.transfer_to)
 
 
 def on_timeout_now(state: State, message: Message) -> None:

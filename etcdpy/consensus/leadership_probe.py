@@ -3,7 +3,7 @@
 The core processes no input during a log write, so a ReadIndex round stalls with the disk. But the
 proof of leadership needs no disk. If a quorum of voters has stored no later term after a request
 has arrived, then none of them has voted in a later term, so no later leader existed when it
-arrived. The driver therefore exchanges *probes* outside the core: heartbeats with a context that no
+arrived. The driver therefore exchanges *probes* outside the core: heartbeats with a number that no
 read round uses. They reset no election timer, so a leader whose disk has failed is still replaced
 (see `keepalive`).
 
@@ -12,8 +12,8 @@ probes all members on each tick. `election` uses these reports to keep a leader 
 majority could replace, and a member that has given up on its leader still knows where to renew.
 
 An older release takes a probe for an ordinary heartbeat, and responds after its next write. That is
-as good a proof, but it keeps that member from campaigning. Its response lacks `_HINT_PROBE`, and it
-gets no probes while the leader should be replaced.
+as good a proof, but it keeps that member from campaigning. Its response lacks `is_probe_response`,
+and it gets no probes while the leader should be replaced.
 
 Source: Raft (thesis), section 6.4.
 """
@@ -26,21 +26,25 @@ from etcdpy.base.balances import check_balance
 from etcdpy.base.error_texts import RAFT_INTERNAL, TIMED_OUT, TOO_MANY, TOO_MANY_REQUESTS
 from etcdpy.base.errors import EtcdError
 from etcdpy.consensus.keepalive import Keepalive
-from etcdpy.consensus.messages import APPEND, Message, MessageKind
+from etcdpy.consensus.messages import (
+    APPEND,
+    HINT_LEADER_CONFIRMED,
+    HINT_PROBE_RESPONSE,
+    Message,
+    MessageKind,
+)
 from etcdpy.consensus.pending_reads import READS_COUNT_MAX, Reader
 from etcdpy.consensus.quorum import majority
 from etcdpy.consensus.state import State
 
-#: The contexts of probes count up from here, and those of read rounds from 0.
-_FIRST_CONTEXT: Final = 1 << 61
-_HINT_PROBE: Final = 1  # of a response
-_HINT_CONFIRMED: Final = 1  # of a probe: a quorum has responded within the last election timeout
+#: The numbers of probes count up from here, and those of read rounds from 0.
+_FIRST_NUMBER: Final = 1 << 61
 _HEARTBEAT: Final = MessageKind.HEARTBEAT
 _HEARTBEAT_RESPONSE: Final = MessageKind.HEARTBEAT_RESPONSE
 
 
 class LeadershipProbe:
-    """Sends and responds to probes. Of the core's state, it changes only `Sightings`."""
+    """Sends and responds to probes. Of the core's state, it changes only `Observations`."""
 
     def __init__(
         self, state: State, keepalive: Keepalive, send: Callable[[Sequence[Message]], None]
@@ -50,17 +54,17 @@ class LeadershipProbe:
         self._send = send
         self._ticks = 0
         self._term = 0  # of the waiters and the responses
-        self._context = _FIRST_CONTEXT  # of the last probe
-        self._confirmed_context = 0  # of the last probe that a quorum has responded to
+        self._number = _FIRST_NUMBER  # of the last probe
+        self._confirmed_number = 0  # of the last probe that a quorum has responded to
         self._is_probing = False  # a probe is scheduled, or lacks a quorum
         # The first probe that counts for each waiter, and the tick at which it times out.
         self._waiters: deque[tuple[int, int, Reader]] = deque()
-        self._responded: dict[int, int] = {}  # the last context, by member ID
+        self._responded: dict[int, int] = {}  # the last number, by member ID
         self._older_peers: set[int] = set()
         # The ticks at which these facts lapse, an election timeout after their last evidence:
         self._confirmed_until = 0  # a quorum confirms this leader
         self._stall_until = 0  # a peer's disk is stalled
-        self._probed_until = 0  # `Sightings.confirmed_leader`
+        self._probed_until = 0  # `Observations.confirmed_leader`
 
     def confirm(self, reader: Reader, call_soon: Callable[[Callable[[], None]], object]) -> None:
         """Resolve `reader` once a quorum has confirmed that this member leads.
@@ -80,7 +84,7 @@ class LeadershipProbe:
         if len(self._waiters) >= READS_COUNT_MAX:
             raise EtcdError(TOO_MANY_REQUESTS, TOO_MANY)
         until_tick = self._ticks + state.config.queued_ticks_max
-        self._waiters.append((self._context + 1, until_tick, reader))
+        self._waiters.append((self._number + 1, until_tick, reader))
         if not self._is_probing:
             self._is_probing = True
             call_soon(self._probe)
@@ -93,9 +97,9 @@ class LeadershipProbe:
         if message.term > state.term and (kind is APPEND or kind is _HEARTBEAT):
             if not state.is_member(message.sender):
                 return False
-            if message.term > state.sightings.announced_leader[0]:
-                state.sightings.announced_leader = (message.term, message.sender)
-        if message.context < _FIRST_CONTEXT:
+            if message.term > state.observations.announced_leader[0]:
+                state.observations.announced_leader = (message.term, message.sender)
+        if message.context < _FIRST_NUMBER:  # `probe_number`, but this runs for every append
             return False
         # A member that has begun to campaign must not fall back in line because of a probe.
         if kind is _HEARTBEAT and message.term >= state.persisted_hard_state.term:
@@ -111,14 +115,14 @@ class LeadershipProbe:
         self._ticks += 1
         waiters = self._waiters
         # A waiter needs the next probe at the latest, and a quorum cannot be ahead of the last one.
-        is_balanced = not waiters or self._confirmed_context < waiters[0][0] <= self._context + 1
-        check_balance(is_balanced and self._confirmed_context <= self._context, "leader probes")
+        is_balanced = not waiters or self._confirmed_number < waiters[0][0] <= self._number + 1
+        check_balance(is_balanced and self._confirmed_number <= self._number, "leader probes")
         while waiters and waiters[0][1] <= self._ticks:
             _fail(waiters.popleft()[2], EtcdError(RAFT_INTERNAL, TIMED_OUT))
         if self._ticks >= self._probed_until:
-            self._state.sightings.confirmed_leader = (0, 0)
+            self._state.observations.confirmed_leader = (0, 0)
         if self._keepalive.is_stalled:
-            self._state.sightings.slow_write_tick = self._state.ticks
+            self._state.observations.slow_write_tick = self._state.ticks
         is_stall = self._keepalive.is_stalled or self._ticks < self._stall_until
         if is_stall and self._is_leading():
             self._sync_term()
@@ -134,7 +138,7 @@ class LeadershipProbe:
 
     def _is_leading(self) -> bool:
         state = self._state
-        is_deposed = state.sightings.announced_leader[0] > state.term
+        is_deposed = state.observations.announced_leader[0] > state.term
         return state.is_leader and not is_deposed and state.quarantine is None
 
     def _sync_term(self) -> None:
@@ -154,19 +158,19 @@ class LeadershipProbe:
 
     def _send_probes(self, member_ids: Sequence[int]) -> None:
         state, keepalive = self._state, self._keepalive
-        self._context += 1
-        hint = _HINT_CONFIRMED if self._ticks < self._confirmed_until else 0
+        self._number += 1
+        hint = HINT_LEADER_CONFIRMED if self._ticks < self._confirmed_until else 0
         probes = [
-            self._make(_HEARTBEAT, one, state.term, hint, self._context)
+            self._make(_HEARTBEAT, one, state.term, hint, self._number)
             for one in member_ids
             if one != state.id and not (keepalive.is_spent and one in self._older_peers)
         ]
         self._send(probes)
         self._release()  # there may be no other voter
 
-    def _make(self, kind: MessageKind, to: int, term: int, hint: int, context: int) -> Message:
+    def _make(self, kind: MessageKind, to: int, term: int, hint: int, number: int) -> Message:
         sender, is_stalled = self._state.id, self._keepalive.is_stalled
-        return Message(kind, to, sender, term, is_rejected=is_stalled, hint=hint, context=context)
+        return Message(kind, to, sender, term, is_rejected=is_stalled, hint=hint, context=number)
 
     def _on_probe(self, probe: Message) -> None:
         state, sender, term = self._state, probe.sender, probe.term
@@ -175,38 +179,37 @@ class LeadershipProbe:
                 return
         elif not state.is_member(sender):
             return
-        if probe.hint == _HINT_CONFIRMED:
-            state.sightings.confirmed_leader = (term, sender)
-            state.sightings.is_leader_stalled = probe.is_rejected
+        if probe.is_leader_confirmed:
+            state.observations.confirmed_leader = (term, sender)
+            state.observations.is_leader_stalled = probe.is_disk_stalled
             self._probed_until = self._ticks + state.config.election_ticks
-        self._send([self._make(_HEARTBEAT_RESPONSE, sender, term, _HINT_PROBE, probe.context)])
+        number = probe.probe_number
+        self._send([self._make(_HEARTBEAT_RESPONSE, sender, term, HINT_PROBE_RESPONSE, number)])
 
     def _on_response(self, message: Message) -> None:
         state, sender = self._state, message.sender
         if message.term != self._term or not state.is_member(sender):
             return
-        if message.is_rejected:
-            state.sightings.stalled_peers.add(sender)
+        if message.is_disk_stalled:
+            state.observations.stalled_peers.add(sender)
             self._stall_until = self._ticks + state.config.election_ticks
-        if message.hint == _HINT_PROBE:
+        if message.is_probe_response:
             self._older_peers.discard(sender)
         else:
             self._older_peers.add(sender)
-        if self._responded.get(sender, 0) < message.context <= self._context:
-            self._responded[sender] = message.context
+        if self._responded.get(sender, 0) < message.probe_number <= self._number:
+            self._responded[sender] = message.probe_number
             self._release()
 
     def _release(self) -> None:
         """Resolve the readers whose probe a quorum has responded to, and probe for the others."""
-        state, last = self._state, self._context
+        state, last = self._state, self._number
         if not self._is_leading():
             return
-        contexts = [
-            last if one == state.id else self._responded.get(one, 0) for one in state.voters
-        ]
-        confirmed = sorted(contexts)[-majority(len(contexts))]
-        if confirmed > self._confirmed_context:
-            self._confirmed_context = confirmed
+        numbers = [last if one == state.id else self._responded.get(one, 0) for one in state.voters]
+        confirmed = sorted(numbers)[-majority(len(numbers))]
+        if confirmed > self._confirmed_number:
+            self._confirmed_number = confirmed
             self._confirmed_until = self._ticks + state.config.election_ticks
         while self._waiters and self._waiters[0][0] <= confirmed:
             reader = self._waiters.popleft()[2]

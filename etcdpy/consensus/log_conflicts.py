@@ -5,8 +5,8 @@ after a member has lost votes or entries, for example by starting from an old co
 member that sees proof of this must not acknowledge the leader's entries or replace its own, because
 it may hold the only copy of acknowledged writes.
 
-A message names an entry by index, term and the term's value (see `terms`). Logs that agree on one
-such entry agree on all earlier ones, so an append needs no more than that. A snapshot replaces
+A message names an entry by index, term and the term's fingerprint (see `terms`). Logs that agree on
+one such entry agree on all earlier ones, so an append needs no more than that. A snapshot replaces
 the log without any entry in common, so it comes with the leader's term history.
 
 Each `find_` function returns the evidence of a conflict as text, or "" if there is none.
@@ -40,14 +40,15 @@ def quarantine_if(
     return True
 
 
-def find_conflict(log: RaftLog, index: int, term: int, value: int) -> str:
-    """Compare the log with a leader whose entry at `index` has `term`, whose value is `value`."""
-    return find_second_leader(log, term, value) or _find_committed_conflict(log, index, term)
+def find_conflict(log: RaftLog, index: int, term: int, fingerprint: int) -> str:
+    """Compare the log with a leader whose entry at `index` has this term and fingerprint."""
+    return find_second_leader(log, term, fingerprint) or _find_committed_conflict(log, index, term)
 
 
-def find_second_leader(log: RaftLog, term: int, value: int) -> str:
-    """Compare the value of `term`, whether or not this log's entries of it are committed."""
-    if value == terms.UNKNOWN or log.terms.value_of(term) in (value, terms.UNKNOWN):
+def find_second_leader(log: RaftLog, term: int, fingerprint: int) -> str:
+    """Compare the fingerprint of `term`, whether or not this log's entries of it are committed."""
+    unknown = terms.UNKNOWN
+    if fingerprint == unknown or log.terms.fingerprint_of(term) in (fingerprint, unknown):
         return ""
     return _other_start(term)
 
@@ -72,7 +73,7 @@ def _find_committed_conflict(log: RaftLog, index: int, term: int) -> str:
 def _find_start_conflict(log: RaftLog, starts: Sequence[TermStart]) -> str:
     """Compare the start of each term that both logs contain."""
     for start in starts:
-        if start.value != terms.UNKNOWN and log.terms.find(start.term) not in (None, start):
+        if start.fingerprint != terms.UNKNOWN and log.terms.find(start.term) not in (None, start):
             return _other_start(start.term)
     return ""
 
@@ -81,9 +82,9 @@ def find_append_conflict(log: RaftLog, append: Message) -> str:
     """Compare the log with the entries of an append, and with the one before them."""
     entries, last = append.entries, log.terms.starts[-1]
     is_in_last_term = append.log_term == last.term == append.term and append.index >= last.index
-    if is_in_last_term and append.context == last.value:
-        return ""  # nearly every append
-    evidence = find_conflict(log, append.index, append.log_term, append.context)
+    if is_in_last_term and append.context == last.fingerprint:
+        return ""  # nearly every append, so this reads its fingerprint without the accessor
+    evidence = find_conflict(log, append.index, append.log_term, append.fingerprint)
     if evidence or not entries:
         return evidence
     if append.index < log.commit:
@@ -103,14 +104,14 @@ def find_snapshot_conflict(log: RaftLog, meta: SnapshotMeta, starts: Sequence[Te
 
 def find_missing_commit(log: RaftLog, vote: Message) -> str:
     """Check that a candidate's log has the last entry that a voter knows to be committed."""
-    return find_missing(log, vote.commit, vote.log_term, vote.hint)
+    return find_missing(log, vote.commit, vote.log_term, vote.fingerprint)
 
 
-def find_missing(log: RaftLog, index: int, term: int, value: int) -> str:
+def find_missing(log: RaftLog, index: int, term: int, fingerprint: int) -> str:
     """Check that the log has an entry that another member knows to be committed."""
     if index > log.last_index or terms.find_term_at(log.terms.starts, index) not in (None, term):
         return f"it has committed entry {index} of term {term}, which this log lacks"
-    return find_second_leader(log, term, value)
+    return find_second_leader(log, term, fingerprint)
 
 
 def find_lost_entries(log: RaftLog, heartbeat: Message) -> str:

@@ -139,29 +139,28 @@ class ReadState(NamedTuple):
 class MessageKind(IntEnum):
     """The type of a peer message. The numbers are part of the wire format.
 
-    Each comment lists the fields of Message that the kind uses. The other fields are 0. "Value" is
-    the value of `log_term` (see `terms`). Older releases send 0 for it and ignore it, as they do
-    with the index and term in a heartbeat.
+    Each comment lists the fields and accessors of Message that the kind uses. Other fields are 0.
+    Older releases send 0 for `fingerprint` and ignore it, as they do with the index and term in a
+    heartbeat.
     """
 
-    PROPOSE = 1  # entries (term and index 0), context; forwarded to the leader of `term`
-    # index, log_term: the entry before `entries`; context: value; commit; hint 1: no response
-    APPEND = 2
-    APPEND_RESPONSE = 3  # index: last match; if is_rejected: the rejected index, hint, log_term
-    # index, log_term: the receiver's last match; hint: value; commit; context: the read round
-    HEARTBEAT = (
-        4  # a probe and its response (see `leadership_probe`) set is_rejected during a stall
-    )
-    HEARTBEAT_RESPONSE = 5  # context; hint 1: to a probe
+    PROPOSE = 1  # entries (term and index 0), forward_id; forwarded to the leader of `term`
+    APPEND = 2  # index, log_term, fingerprint: the entry before `entries`; commit; is_commit_only
+    # index: the last match; if is_rejected: the rejected index, possible_match and its log_term
+    APPEND_RESPONSE = 3
+    # index, log_term, fingerprint: the receiver's last match; commit; read_round
+    # As a leadership probe: probe_number, is_leader_confirmed, is_disk_stalled
+    HEARTBEAT = 4
+    HEARTBEAT_RESPONSE = 5  # read_round; or probe_number, is_probe_response, is_disk_stalled
     PRE_VOTE = 6  # term: the proposed term; index, log_term: the sender's last entry
-    PRE_VOTE_RESPONSE = 7  # is_rejected; commit; log_term: the term at `commit`; hint: value
-    VOTE = 8  # index, log_term: the sender's last entry; hint 1: leadership transfer
+    PRE_VOTE_RESPONSE = 7  # is_rejected; commit, log_term, fingerprint: the last committed entry
+    VOTE = 8  # index, log_term: the sender's last entry; is_transfer
     VOTE_RESPONSE = 9  # as PRE_VOTE_RESPONSE
     SNAPSHOT = 10  # snapshot, whose data arrives first; entries: the leader's term history
     TIMEOUT_NOW = 11  # no fields; the receiver campaigns immediately
-    TRANSFER = 12  # index: the ID of the new leader
-    READ_INDEX = 13  # context: the sender's identifier for the read
-    READ_INDEX_RESPONSE = 14  # index, context; hint: the value of `term`
+    TRANSFER = 12  # transfer_to
+    READ_INDEX = 13  # read_id
+    READ_INDEX_RESPONSE = 14  # index, read_id; fingerprint: that of `term`
     REMOVED = 15  # no fields; the receiver has been removed from the cluster
 
 
@@ -174,13 +173,20 @@ APPEND_RESPONSE: Final = MessageKind.APPEND_RESPONSE
 SNAPSHOT: Final = MessageKind.SNAPSHOT
 REMOVED: Final = MessageKind.REMOVED
 
-# Message.hint of an empty append that only carries the commit index. The follower does not
-# acknowledge it, since that would repeat its last response, but still rejects it on a mismatch.
+# The flags that a sender puts into `Message.hint`. The accessors of Message describe them.
 HINT_COMMIT_ONLY: Final = 1
+HINT_TRANSFER: Final = 1
+HINT_LEADER_CONFIRMED: Final = 1
+HINT_PROBE_RESPONSE: Final = 1
 
 
 class Message(NamedTuple):
-    """A message between two members. MessageKind documents the fields that each kind uses."""
+    """A message between two members. MessageKind documents the fields that each kind uses.
+
+    The wire format is fixed, so the kinds share `hint` and `context`. Read them through the
+    accessor for each meaning. Only code that runs for every append reads the fields, to save a call
+    (`tests.budgets`).
+    """
 
     kind: MessageKind
     to: int
@@ -194,6 +200,66 @@ class Message(NamedTuple):
     hint: int = 0
     context: int = 0
     snapshot: SnapshotMeta | None = None
+
+    @property
+    def fingerprint(self) -> int:
+        """The fingerprint of the term that the message names; see `terms`."""
+        return self.context if self.kind is APPEND else self.hint
+
+    @property
+    def is_commit_only(self) -> bool:
+        """Whether an append only carries the commit index, and gets no response unless rejected."""
+        return self.hint == HINT_COMMIT_ONLY
+
+    @property
+    def possible_match(self) -> int:
+        """The highest index at which the log of a member that rejects an append may match."""
+        return self.hint
+
+    @property
+    def forward_id(self) -> int:
+        """The sender's ID for a batch of forwarded proposals, which reveals a duplicate."""
+        return self.context
+
+    @property
+    def is_transfer(self) -> bool:
+        """Whether a vote request is part of a leadership transfer."""
+        return self.hint == HINT_TRANSFER
+
+    @property
+    def transfer_to(self) -> int:
+        """The ID of the member that a TRANSFER asks to make the leader."""
+        return self.index
+
+    @property
+    def read_id(self) -> int:
+        """The requesting member's ID for a read."""
+        return self.context
+
+    @property
+    def read_round(self) -> int:
+        """The round of reads that a heartbeat or its response confirms, or 0 for none."""
+        return self.context
+
+    @property
+    def probe_number(self) -> int:
+        """The number of a leadership probe, which is higher than that of any read round."""
+        return self.context
+
+    @property
+    def is_leader_confirmed(self) -> bool:
+        """Whether a quorum has responded to a probe's sender within the last election timeout."""
+        return self.hint == HINT_LEADER_CONFIRMED
+
+    @property
+    def is_probe_response(self) -> bool:
+        """Whether the sender recognized a leadership probe, which an older release does not."""
+        return self.hint == HINT_PROBE_RESPONSE
+
+    @property
+    def is_disk_stalled(self) -> bool:
+        """Whether the sender of a leadership probe, or of its response, has a stalled disk."""
+        return self.is_rejected
 
 
 # Builds a message from a tuple of all its fields, without the Python frame of `Message(...)`.

@@ -37,7 +37,7 @@ FORWARDS_ACCEPTED_MAX = 1_024
 
 def propose(state: State, datas: Sequence[bytes]) -> None:
     """Append each of `datas` to the log, or queue it until it can be appended or forwarded."""
-    if not state.queued and _is_open(state) and state.log_room.fits(datas):
+    if not state.queued and _may_append(state) and state.log_room.fits(datas):
         replication.append_own(state, NORMAL, datas)
         return
     for data in datas:
@@ -49,7 +49,7 @@ def propose_change(state: State, data: bytes) -> None:
     _enqueue(state, state.queued_changes, membership.QUEUED_CHANGES_MAX, data)
 
 
-def _is_open(state: State) -> bool:
+def _may_append(state: State) -> bool:
     """Return whether this member may append to the log now."""
     return (
         state.role is LEADER
@@ -96,7 +96,7 @@ def is_flush_due(state: State) -> bool:
     if not state.queued and not state.queued_changes:
         return False
     if state.is_leader:
-        return _is_open(state) and (bool(state.queued) or membership.may_propose(state))
+        return _may_append(state) and (bool(state.queued) or membership.may_propose(state))
     return state.leader_id != 0
 
 
@@ -110,13 +110,13 @@ def flush(state: State) -> None:
         _forward(state, NORMAL, state.queued)
         return
     if state.queued_changes and membership.may_propose(state):
-        membership.append_change(state, _take(state, state.queued_changes, bytes_max=0)[0])
-    while state.queued and _is_open(state):
-        datas = _take(state, state.queued, state.log_room.limit(state.config.append_bytes_max))
+        membership.append_change(state, _dequeue(state, state.queued_changes, bytes_max=0)[0])
+    while state.queued and _may_append(state):
+        datas = _dequeue(state, state.queued, state.log_room.limit(state.config.append_bytes_max))
         replication.append_own(state, NORMAL, datas)
 
 
-def _take(state: State, queue: deque[QueuedProposal], bytes_max: int) -> list[bytes]:
+def _dequeue(state: State, queue: deque[QueuedProposal], bytes_max: int) -> list[bytes]:
     """Dequeue the proposals that fit in `bytes_max`, but at least one."""
     taken = [queue.popleft().data]
     size_bytes = len(taken[0])
@@ -129,26 +129,26 @@ def _take(state: State, queue: deque[QueuedProposal], bytes_max: int) -> list[by
 
 def _forward(state: State, kind: EntryKind, queue: deque[QueuedProposal]) -> None:
     while queue:
-        datas = _take(state, queue, state.config.append_bytes_max)
+        datas = _dequeue(state, queue, state.config.append_bytes_max)
         state.post(
             PROPOSE,
             state.leader_id,
             entries=[make_entry((0, 0, kind, data)) for data in datas],
-            context=state.new_context_id(),
+            context=state.new_request_id(),
         )
 
 
 def on_propose(state: State, message: Message) -> None:
     """Handle forwarded proposals as leader, dropping duplicate deliveries."""
-    taken = state.forwards_accepted.get(message.sender)
-    if taken is None:
-        taken = state.forwards_accepted[message.sender] = OrderedDict()
-    if message.context in taken:
+    accepted = state.forwards_accepted.get(message.sender)
+    if accepted is None:
+        accepted = state.forwards_accepted[message.sender] = OrderedDict()
+    if message.forward_id in accepted:
         state.counters.forwards_refused += 1
         return
-    taken[message.context] = None
-    if len(taken) > FORWARDS_ACCEPTED_MAX:
-        taken.popitem(last=False)
+    accepted[message.forward_id] = None
+    if len(accepted) > FORWARDS_ACCEPTED_MAX:
+        accepted.popitem(last=False)
     datas = []
     for entry in message.entries:
         if entry.kind == NORMAL:

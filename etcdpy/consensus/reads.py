@@ -23,20 +23,20 @@ def request_own(state: State, token: int) -> None:
     if len(state.own_reads) >= state.config.reads_count_max:
         state.counters.reads_dropped += 1
         return
-    context = state.new_context_id()
-    state.own_reads[context] = token
-    state.reads_waiting.append(ReadRequest(state.id, context))
+    read_id = state.new_request_id()
+    state.own_reads[read_id] = token
+    state.reads_waiting.append(ReadRequest(state.id, read_id))
 
 
 def on_read_index(state: State, message: Message) -> None:
     """Respond to another member's read request, or queue it for the next round."""
     if _is_quorum_with(state, message.sender) and is_commit_known(state):
-        _respond(state, message.sender, message.context, state.log.commit)
+        _respond(state, message.sender, message.read_id, state.log.commit)
         return
     if len(state.reads_waiting) >= state.config.reads_count_max:
         state.counters.reads_dropped += 1
         return
-    state.reads_waiting.append(ReadRequest(message.sender, message.context))
+    state.reads_waiting.append(ReadRequest(message.sender, message.read_id))
 
 
 def _is_quorum_with(state: State, member_id: int) -> bool:
@@ -100,14 +100,14 @@ def flush(state: State) -> bool:
 
 def _forward(state: State, waiting: list[ReadRequest]) -> None:
     state.read_retry_elapsed = 0
-    for _, context in waiting:
-        state.post(MessageKind.READ_INDEX, state.leader_id, context=context)
+    for _, read_id in waiting:
+        state.post(MessageKind.READ_INDEX, state.leader_id, context=read_id)
 
 
-def acknowledge(state: State, sender: int, context: int) -> None:
+def acknowledge(state: State, sender: int, read_round: int) -> None:
     """Count a heartbeat response for the read round, and finish the round at a quorum."""
     current = state.read_round
-    if current is None or current.context != context:
+    if current is None or current.number != read_round:
         return
     current.acknowledged.add(sender)
     maybe_finish_round(state)
@@ -124,20 +124,20 @@ def maybe_finish_round(state: State) -> None:
 
 
 def _release(state: State, requests: list[ReadRequest], index: int) -> None:
-    for sender, context in requests:
+    for sender, read_id in requests:
         if sender == state.id:
-            _release_own(state, context, index)
+            _release_own(state, read_id, index)
         else:
-            _respond(state, sender, context, index)
+            _respond(state, sender, read_id, index)
 
 
-def _respond(state: State, to: int, context: int, index: int) -> None:
-    value = state.log.terms.value_of(state.term)
-    state.post(MessageKind.READ_INDEX_RESPONSE, to, index, hint=value, context=context)
+def _respond(state: State, to: int, read_id: int, index: int) -> None:
+    fingerprint = state.log.terms.fingerprint_of(state.term)
+    state.post(MessageKind.READ_INDEX_RESPONSE, to, index, hint=fingerprint, context=read_id)
 
 
-def _release_own(state: State, context: int, index: int) -> None:
-    token = state.own_reads.pop(context, None)
+def _release_own(state: State, read_id: int, index: int) -> None:
+    token = state.own_reads.pop(read_id, None)
     if token is not None:  # None for the second response to a retried request
         state.read_states.append(ReadState(token, index))
 
@@ -145,9 +145,11 @@ def _release_own(state: State, context: int, index: int) -> None:
 def on_read_index_response(state: State, message: Message) -> None:
     """Handle the leader's response to this member's read request."""
     # The response can arrive before any append, when this member has applied other entries there.
-    evidence = log_conflicts.find_conflict(state.log, message.index, message.term, message.hint)
+    evidence = log_conflicts.find_conflict(
+        state.log, message.index, message.term, message.fingerprint
+    )
     if not log_conflicts.quarantine_if(state, message, evidence):
-        _release_own(state, message.context, message.index)
+        _release_own(state, message.read_id, message.index)
 
 
 def tick(state: State) -> None:
@@ -157,4 +159,4 @@ def tick(state: State) -> None:
     state.read_retry_elapsed += 1
     if state.read_retry_elapsed >= state.config.election_ticks:
         state.read_retry_elapsed = 0
-        state.reads_waiting = [ReadRequest(state.id, context) for context in state.own_reads]
+        state.reads_waiting = [ReadRequest(state.id, read_id) for read_id in state.own_reads]

@@ -74,8 +74,8 @@ def _send_commit(state: State, to: int, progress: Progress) -> None:
     if progress.state is not REPLICATE or progress.next <= last or len(progress.inflights):
         return
     progress.commit_sent = log.commit
-    term, _, value = log.terms.starts[-1]
-    state.post(APPEND, to, last, term, log.commit, hint=HINT_COMMIT_ONLY, context=value)
+    term, _, fingerprint = log.terms.starts[-1]
+    state.post(APPEND, to, last, term, log.commit, hint=HINT_COMMIT_ONLY, context=fingerprint)
 
 
 def _send_appends(
@@ -107,8 +107,10 @@ def _send_append(state: State, to: int, progress: Progress, entries: Sequence[En
             state.requests.append(request)
             return False
         entries = log.entries(progress.next, log.last_index + 1, state.config.append_bytes_max)
-    value = log.terms.value_of(previous_term)
-    state.post(APPEND, to, previous, previous_term, log.commit, entries=entries, context=value)
+    fingerprint = log.terms.fingerprint_of(previous_term)
+    state.post(
+        APPEND, to, previous, previous_term, log.commit, entries=entries, context=fingerprint
+    )
     progress.commit_sent = log.commit
     progress.sent(previous + len(entries), len(entries), size_of(entries))
     return True
@@ -144,8 +146,8 @@ def _send_snapshot(state: State, to: int, progress: Progress) -> None:
         raise FatalError(f"log begins at {state.log.first_index}, snapshot is at {meta.index}")
     progress.become_snapshot(meta.index)
     retention.reserve(state, progress, meta.index)
-    # Older releases reject a history, and may be members for as long as first entries are empty.
-    history = state.log.terms.newest(state.log.last_index) if state.first_entry() else []
+    # Older releases reject a history, and may be members until terms have fingerprints.
+    history = state.log.terms.newest(state.log.last_index) if state.has_term_fingerprints else []
     entries = terms.to_entries(history)
     message = Message(
         MessageKind.SNAPSHOT, to, state.id, state.term, entries=entries, snapshot=meta
@@ -179,9 +181,9 @@ def on_append_response(state: State, message: Message) -> None:
 
 def _on_append_rejected(state: State, message: Message, progress: Progress) -> None:
     """Probe at an index where the logs may match, skipping whole terms on either side."""
-    candidate = message.hint
+    candidate = message.possible_match
     if message.log_term > 0:
-        candidate, _ = state.log.find_conflict_by_term(message.hint, message.log_term)
+        candidate, _ = state.log.find_conflict_by_term(candidate, message.log_term)
     if progress.maybe_decrease(message.index, candidate):
         if progress.state is REPLICATE:
             progress.become_probe()
@@ -199,8 +201,8 @@ def _acknowledge(state: State, progress: Progress, index: int) -> bool:
         if not has_advanced and progress.match != index:
             return False
         if not has_advanced and progress.next == index + 1 and _is_probe_large(state, progress):
-            # Only the check has arrived. Repeat the probe after the next heartbeat, and do not
-            # send a whole window to a member that may have no room for it.
+            # Only the empty append has arrived. Repeat the probe after the next heartbeat, and do
+            # not send a whole window to a member that may have no room for it.
             progress.is_probe_sent = False
             return False
     elif not has_advanced or progress.match + 1 < state.log.first_index:
@@ -232,7 +234,7 @@ def own_persisted(state: State) -> None:
 
 def send_heartbeats(state: State) -> None:
     """Send every peer a heartbeat that carries the current read round."""
-    context = 0 if state.read_round is None else state.read_round.context
+    read_round = 0 if state.read_round is None else state.read_round.number
     log = state.log
     for member_id, progress in state.progress.items():
         if member_id != state.id:
@@ -240,9 +242,15 @@ def send_heartbeats(state: State) -> None:
             term = terms.find_term_at(log.terms.starts, match) or 0
             # Cap the commit index at `match`, because the member's later entries may conflict.
             commit = min(match, log.commit)
-            value = log.terms.value_of(term)
+            fingerprint = log.terms.fingerprint_of(term)
             state.post(
-                MessageKind.HEARTBEAT, member_id, match, term, commit, hint=value, context=context
+                MessageKind.HEARTBEAT,
+                member_id,
+                match,
+                term,
+                commit,
+                hint=fingerprint,
+                context=read_round,
             )
 
 
@@ -267,7 +275,7 @@ def on_heartbeat_response(state: State, message: Message) -> None:
             _send_appends(state, message.sender, progress, send_if_empty=is_check_due)
         elif is_new_tick and (progress.inflights.is_full or progress.is_probe_sent):
             _send_empty_append(state, message.sender, progress)
-    reads.acknowledge(state, message.sender, message.context)
+    reads.acknowledge(state, message.sender, message.read_round)
 
 
 def _is_probe_large(state: State, progress: Progress) -> bool:
@@ -282,7 +290,7 @@ def _send_empty_append(state: State, to: int, progress: Progress) -> None:
     if term is None:
         _send_snapshot(state, to, progress)
     else:
-        state.post(APPEND, to, previous, term, log.commit, context=log.terms.value_of(term))
+        state.post(APPEND, to, previous, term, log.commit, context=log.terms.fingerprint_of(term))
 
 
 def report_unreachable(state: State, member_id: int) -> None:
@@ -331,8 +339,8 @@ def _supersedes_leader(state: State, leader_id: int) -> bool:
         return False
     if not state.is_leader and not state.is_member(state.leader_id):
         return True
-    if state.first_entry():
-        # The leader without a quorum steps down, and then finds that the term has another value.
+    if state.has_term_fingerprints:
+        # The leader without a quorum steps down, and then finds that the fingerprints differ.
         return False
     raise FatalError(f"two leaders in term {state.term}: {leader_id:x} and {state.leader_id:x}")
 
@@ -366,14 +374,14 @@ def on_append(state: State, message: Message) -> None:
         if message.hint != HINT_COMMIT_ONLY:
             _respond(state, message, last)
         return
-    hint, hint_term = log.find_conflict_by_term(message.index, message.log_term)
+    possible_match, match_term = log.find_conflict_by_term(message.index, message.log_term)
     state.post(
         APPEND_RESPONSE,
         message.sender,
         message.index,
-        log_term=hint_term,
+        log_term=match_term,
         is_rejected=True,
-        hint=hint,
+        hint=possible_match,
     )
 
 
@@ -383,7 +391,9 @@ def on_heartbeat(state: State, message: Message) -> None:
         return
     log = state.log
     if message.log_term:
-        evidence = log_conflicts.find_conflict(log, message.index, message.log_term, message.hint)
+        evidence = log_conflicts.find_conflict(
+            log, message.index, message.log_term, message.fingerprint
+        )
         if log_conflicts.quarantine_if(state, message, evidence):
             return
     lost = log_conflicts.find_lost_entries(log, message)
@@ -392,7 +402,7 @@ def on_heartbeat(state: State, message: Message) -> None:
     # An older release names no entry to compare, and a rolled-back log may have other ones there.
     if message.log_term or log.find_term(message.commit) == state.term:
         log.commit_to(message.commit)
-    state.post(MessageKind.HEARTBEAT_RESPONSE, message.sender, context=message.context)
+    state.post(MessageKind.HEARTBEAT_RESPONSE, message.sender, context=message.read_round)
 
 
 def on_snapshot(state: State, message: Message) -> None:

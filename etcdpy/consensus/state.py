@@ -34,8 +34,8 @@ from etcdpy.consensus.messages import (
 from etcdpy.consensus.progress import Inflights, Progress, ProgressState
 from etcdpy.consensus.terms import TermStart
 
-# Context IDs start at a random number below this and count up, so they stay well within 64 bits.
-_CONTEXT_START_MAX = 2**62
+# Read and forward IDs count up from a random number below this, so they stay well within 64 bits.
+_REQUEST_ID_START_MAX = 2**62
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,17 +85,17 @@ class QueuedProposal(NamedTuple):
 
 
 class ReadRequest(NamedTuple):
-    """A request for a read index. `context` is the sender's identifier for the read."""
+    """A request for a read index. `read_id` is the sender's ID for the read."""
 
     sender: int
-    context: int
+    read_id: int
 
 
 @dataclass(frozen=True, slots=True)
 class ReadRound:
     """A round of heartbeats that confirms leadership for all of `requests`."""
 
-    context: int  # sent in the heartbeats; unique within the term
+    number: int  # sent in the heartbeats; unique within the term
     index: int  # the commit index when the round began
     requests: list[ReadRequest]
     acknowledged: set[int]  # members that have responded, including the leader
@@ -119,7 +119,7 @@ class Counters:
 
 
 @dataclass(slots=True, eq=False, repr=False)
-class Sightings:
+class Observations:
     """What `leadership_probe` has seen of the peers and the disk, even while the core is blocked.
 
     Raft's safety depends on none of this. A leader is given as its term and ID, or as (0, 0).
@@ -179,7 +179,7 @@ class State:
         # Ticks for which apply has waited for the disk without progress; None if it is not waiting.
         self.apply_blocked_ticks: int | None = None
         self.log_room = LogRoom()
-        self.sightings = Sightings()
+        self.observations = Observations()
         self.is_sync_due = False  # the next Ready must write the hard state, even if unchanged
         self.disk_test_tick = 0  # when a stalled leader's follower makes the next such write
 
@@ -210,7 +210,7 @@ class State:
         self.uncommitted_bytes = 0
         self.appended_bytes = 0  # total appended in this term, including compacted entries
         self.is_append_due = False  # the log or the commit index grew since the last broadcast
-        # sender -> contexts of the forwarded batches accepted in this term, oldest first.
+        # sender -> IDs of the forwarded batches accepted in this term, oldest first.
         self.forwards_accepted: dict[int, OrderedDict[int, None]] = {}
         self.read_round: ReadRound | None = None
         self.read_round_count = 0  # rounds begun in this term
@@ -224,10 +224,10 @@ class State:
         self.queued_bytes = 0  # total size of both queues
         # Reads that wait for a leader, for its first commit or for a heartbeat round.
         self.reads_waiting: list[ReadRequest] = []
-        # context -> token for this member's outstanding reads. Contexts start at a random number,
+        # read ID -> token for this member's outstanding reads. The IDs start at a random number,
         # so that a response to a read from before a restart cannot match a new read.
         self.own_reads: dict[int, int] = {}
-        self.next_context = self.random.randrange(_CONTEXT_START_MAX) + 1
+        self.last_request_id = self.random.randrange(_REQUEST_ID_START_MAX) + 1
         self.read_retry_elapsed = 0  # ticks since own reads were last sent
         self.messages: list[Message] = []
         self.messages_after_persist: list[Message] = []
@@ -280,17 +280,22 @@ class State:
         """Whether apply has waited for the disk, without progress, for the request timeout."""
         return (self.apply_blocked_ticks or 0) >= self.config.queued_ticks_max
 
+    @property
+    def has_term_fingerprints(self) -> bool:
+        """Whether each new leader gives its term a unique fingerprint: from feature level 6."""
+        return bool(self.first_entry())
+
     def first_entry(self) -> bytes:
         """Return the data for a leader's first entry. It is empty below feature level 6."""
         make = self.config.first_entry
         return b"" if make is None else make()
 
-    def new_context_id(self) -> int:
+    def new_request_id(self) -> int:
         """Return an ID for a read or a forwarded batch that is unique across members and
         restarts.
         """
-        self.next_context += 1
-        return self.next_context
+        self.last_request_id += 1
+        return self.last_request_id
 
     def draw_jitter(self) -> None:
         """Choose a new random part of the election timeout."""
@@ -351,7 +356,7 @@ class State:
         self._init_leadership()
         self.reset_progress()
         # Keep only this member's own reads. Peers resend theirs to the new leader.
-        self.reads_waiting = [ReadRequest(self.id, context) for context in self.own_reads]
+        self.reads_waiting = [ReadRequest(self.id, read_id) for read_id in self.own_reads]
 
     def become_follower(self, term: int, leader_id: int) -> None:
         """Become a follower in `term`. `leader_id` is 0 if the leader is unknown."""

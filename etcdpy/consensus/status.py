@@ -61,7 +61,10 @@ class Status:
     def newest_leader(self) -> tuple[int, int]:
         """The term and the leader that serves renewals, even while a disk holds up the core."""
         state = self._state
-        announced, confirmed = state.sightings.announced_leader, state.sightings.confirmed_leader
+        announced, confirmed = (
+            state.observations.announced_leader,
+            state.observations.confirmed_leader,
+        )
         if announced[0] > state.term:
             return announced
         return confirmed if confirmed[1] and not state.leader_id else (state.term, state.leader_id)
@@ -69,7 +72,7 @@ class Status:
     @property
     def is_probed(self) -> bool:
         """Whether a leader that a quorum confirms has just been heard from, outside the core."""
-        return self._state.sightings.confirmed_leader[1] != 0
+        return self._state.observations.confirmed_leader[1] != 0
 
     @property
     def leaders_seen(self) -> int:
@@ -116,14 +119,14 @@ class Status:
         return log.terms.newest(log.applied)
 
     def last_committed(self) -> tuple[int, int, int]:
-        """Return the index and term of the last committed entry, and that term's value."""
+        """Return the index and term of the last committed entry, and that term's fingerprint."""
         log = self._state.log
         start = log.terms.newest(log.commit)[-1]
-        return log.commit, start.term, start.value
+        return log.commit, start.term, start.fingerprint
 
-    def find_missing(self, index: int, term: int, value: int) -> str:
+    def find_missing(self, index: int, term: int, fingerprint: int) -> str:
         """Return the evidence that this log lacks another's `last_committed` entry, or ""."""
-        return find_missing(self._state.log, index, term, value) if index else ""
+        return find_missing(self._state.log, index, term, fingerprint) if index else ""
 
     @property
     def has_unapplied_change(self) -> bool:

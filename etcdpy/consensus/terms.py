@@ -1,9 +1,9 @@
-"""The term history: where each term starts in the log, and a value that identifies its leader.
+"""The term history: where each term starts in the log, and the fingerprint of its leader.
 
 Raft identifies an entry by index and term, because a term has one leader. A member whose disk was
 rolled back forgets its vote, so a term can get a second leader, with other entries at the same
-indexes. Each leader therefore puts random data into its first entry. The term's value is a checksum
-of that entry, and index, term and value together identify an entry again.
+indexes. Each leader therefore puts random data into its first entry. The term's fingerprint is a
+checksum of that entry, and index, term and fingerprint together identify an entry again.
 
 The history outlives compaction, because snapshots store it.
 """
@@ -21,30 +21,31 @@ from etcdpy.consensus.messages import Entry, EntryKind, SnapshotMeta
 #: How many terms a snapshot stores, and a leader sends with it. That is at most 30 kB, which fits
 #: into the header of a transfer. A member that has missed more elections cannot be compared.
 TERMS_MAX: Final = 1_024
-#: The value of a term whose first entry is gone, and of any term in an older release's messages.
+#: The fingerprint of a term whose first entry is gone, and of any term in an older release's
+#: messages.
 UNKNOWN: Final = 0
-#: The value of a term whose first entry has no random data.
+#: The fingerprint of a term whose first entry has no random data.
 UNMARKED: Final = 1
-VALUE_BYTES: Final = 8
+FINGERPRINT_BYTES: Final = 8
 
 _term_of = itemgetter(0)
 _index_of = itemgetter(1)
 
 
 class TermStart(NamedTuple):
-    """The first entry of a term. If `value` is UNKNOWN, the term may have begun before `index`."""
+    """The first entry of a term. With an UNKNOWN fingerprint, it may be before `index`."""
 
     term: int
     index: int  # type: ignore[assignment]  # as in Entry
-    value: int
+    fingerprint: int
 
 
 def start_of(entry: Entry) -> TermStart:
     """Return the start of the term whose first entry is `entry`."""
     # Founders write the configuration changes of term 1 themselves, and may spell them differently.
     is_marked = entry.kind == EntryKind.NORMAL and bool(entry.data)
-    value = UNMARKED + 1 + crc32(entry.data) if is_marked else UNMARKED
-    return TermStart(entry.term, entry.index, value)
+    fingerprint = UNMARKED + 1 + crc32(entry.data) if is_marked else UNMARKED
+    return TermStart(entry.term, entry.index, fingerprint)
 
 
 def starts_in(previous_term: int, entries: Sequence[Entry]) -> list[TermStart]:
@@ -60,8 +61,8 @@ def starts_in(previous_term: int, entries: Sequence[Entry]) -> list[TermStart]:
 def to_entries(starts: Iterable[TermStart]) -> list[Entry]:
     """Return a history in the form that a SNAPSHOT message carries."""
     return [
-        Entry(term, index, EntryKind.NORMAL, value.to_bytes(VALUE_BYTES))
-        for term, index, value in starts
+        Entry(term, index, EntryKind.NORMAL, fingerprint.to_bytes(FINGERPRINT_BYTES))
+        for term, index, fingerprint in starts
     ]
 
 
@@ -121,13 +122,13 @@ class TermHistory:
         start = self.starts[-1]
         if term < start.term:
             start = self.starts[bisect_left(self.starts, term, key=_term_of)]
-        return start if start.term == term and start.value != UNKNOWN else None
+        return start if start.term == term and start.fingerprint != UNKNOWN else None
 
-    def value_of(self, term: int) -> int:
-        """Return the value of `term`, or UNKNOWN."""
+    def fingerprint_of(self, term: int) -> int:
+        """Return the fingerprint of `term`, or UNKNOWN."""
         last = self.starts[-1]
         start = last if last.term == term else self.find(term)
-        return UNKNOWN if start is None else start.value
+        return UNKNOWN if start is None else start.fingerprint
 
 
 def find_term_at(starts: Sequence[TermStart], index: int) -> int | None:

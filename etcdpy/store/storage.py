@@ -30,7 +30,7 @@ from etcdpy.store.wal.durable_end import UNKNOWN_END, EndFile, read_durable_end
 from etcdpy.store.wal.replay import Replay
 from etcdpy.store.wal.segments import Segment
 from etcdpy.store.wal.spans import ReadRange, read_entries_in
-from etcdpy.store.wal.view import LogView, fitting
+from etcdpy.store.wal.view import LogView, prefix_within
 from etcdpy.store.wal.writer import Limits, Wal
 
 _LIMITS = Limits()
@@ -196,7 +196,7 @@ class Storage:
         if not replayed or not replayed[0][1] <= low <= replayed[-1][1]:
             replayed = self._replayed = self._read(self._spans.read_range(low, first), maxsize)
         start = low - replayed[0][1]
-        return fitting(replayed, start, min(start + high - low, len(replayed)), bytes_max)
+        return prefix_within(replayed, start, min(start + high - low, len(replayed)), bytes_max)
 
     def reader(self, low: int, high: int, bytes_max: int) -> Callable[[], list[Entry]]:
         assert high <= self._view.compacted_index + 1
@@ -208,7 +208,7 @@ class Storage:
         except FatalError as error:
             self._read_failure = error
             raise
-        return fitting(found, 0, len(found), bytes_max)
+        return prefix_within(found, 0, len(found), bytes_max)
 
     def take_read_failure(self) -> FatalError | None:
         """Return and clear the last error from reading entries from disk.

@@ -179,11 +179,11 @@ def test_a_follower_writes_once_per_timeout_while_a_stalled_leader_sends_heartbe
         return count
 
     timeout = CONFIG.election_ticks
-    state.sightings.confirmed_leader = (state.term, 1)
+    state.observations.confirmed_leader = (state.term, 1)
     for _ in range(3):  # a leader that is only slow
-        state.sightings.is_leader_stalled = False
+        state.observations.is_leader_stalled = False
         assert count_writes(1, heartbeat) == 0
-        state.sightings.is_leader_stalled = True
+        state.observations.is_leader_stalled = True
         assert count_writes(timeout - 1, heartbeat) == 0
     assert count_writes(3 * timeout - 2, heartbeat) == 3
     assert count_writes(timeout - 2) == 0

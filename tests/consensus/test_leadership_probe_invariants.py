@@ -19,7 +19,7 @@ from tests.consensus.harness import bootstrapped
 ME, PEERS = 1, range(2, 10)
 ELECTION_TICKS, TIMEOUT_TICKS = 4, 9
 PROBE, RESPONSE = MessageKind.HEARTBEAT, MessageKind.HEARTBEAT_RESPONSE
-FIRST_CONTEXT = 1 << 61
+FIRST_NUMBER = 1 << 61
 FAILED = "failed"
 
 
@@ -36,7 +36,7 @@ def reconfigure(state, chance):
 
 
 def elect(state):
-    state.become_follower(max(state.term, state.sightings.announced_leader[0]) + 1, ME)
+    state.become_follower(max(state.term, state.observations.announced_leader[0]) + 1, ME)
     state.role, state.quarantine = Role.LEADER, None
     state.persisted_hard_state = state.hard_state
 
@@ -153,7 +153,7 @@ class Leader:
         if self.chance.random() < 0.1:  # to a probe that has not been sent
             self.prober.intercept(response._replace(context=probe.context + 10**6))
         assert self.prober.intercept(response) == is_taken
-        assert state.sightings.stalled_peers == self.stalled
+        assert state.observations.stalled_peers == self.stalled
 
     def tick(self):
         state = self.state
@@ -243,14 +243,14 @@ def draw_message(state, chance):
         state.term + chance.randint(-2, 2),
         is_rejected=chance.random() < 0.5,
         hint=int(chance.random() < 0.4),
-        context=FIRST_CONTEXT + chance.randint(-1, 3),
+        context=FIRST_NUMBER + chance.randint(-1, 3),
     )
 
 
 def test_a_follower_responds_only_to_a_possible_leader_and_remembers_it_for_one_timeout():
     chance, state, sent = random.Random(1), make_state(), []
     keepalive = Keepalive(state)
-    prober, seen = LeadershipProbe(state, keepalive, sent.extend), state.sightings
+    prober, seen = LeadershipProbe(state, keepalive, sent.extend), state.observations
     announced, confirmed, is_stalled, ticks_left = (0, 0), (0, 0), False, 0
     for step in range(6000):
         if step % 30 == 0:
@@ -268,7 +268,7 @@ def test_a_follower_responds_only_to_a_possible_leader_and_remembers_it_for_one_
             is_valid = message.to == ME and (term <= state.term or state.is_member(sender))
             if is_valid and kind is not MessageKind.VOTE and term > max(state.term, announced[0]):
                 announced = (term, sender)
-            is_probe = is_valid and kind is PROBE and message.context >= FIRST_CONTEXT
+            is_probe = is_valid and kind is PROBE and message.context >= FIRST_NUMBER
             is_probe &= term >= state.persisted_hard_state.term
             assert prober.intercept(message) == is_probe
             known = state.leader_id if term == state.term else 0
@@ -297,7 +297,7 @@ def test_a_leader_without_an_active_quorum_stays_only_if_healthy_voters_cannot_r
         )
         for one in active:
             state.progress[one].is_recent_active = True
-        state.sightings.stalled_peers |= stalled
+        state.observations.stalled_peers |= stalled
         slow = {one for one in sorted(active) if chance.random() < 0.3}
         for one in slow:
             state.progress[one].match += 1

@@ -63,7 +63,10 @@ def test_the_newest_leader_may_be_one_that_the_core_has_not_seen() -> None:
         (0, (0, 0), (0, 0), (2, 0)),
     ):
         state.leader_id = leader_id
-        state.sightings.announced_leader, state.sightings.confirmed_leader = announced, confirmed
+        state.observations.announced_leader, state.observations.confirmed_leader = (
+            announced,
+            confirmed,
+        )
         assert (status.newest_leader, status.is_probed) == (newest, confirmed != (0, 0))
 
 

@@ -48,7 +48,7 @@ def test_only_compacted_terms_beyond_the_limit_are_forgotten() -> None:
     history.append([Entry(index, index, 0, b"x") for index in range(1, 2 * TERMS_MAX)])
     history.compact(TERMS_MAX + 10)
     assert [start.term for start in history.starts] == list(range(11, 2 * TERMS_MAX))
-    assert history.value_of(10) == terms.UNKNOWN
+    assert history.fingerprint_of(10) == terms.UNKNOWN
     assert history.newest(2 * TERMS_MAX) == history.starts[-TERMS_MAX:]
 
 
@@ -74,7 +74,7 @@ def test_the_longest_history_fits_into_the_header_of_a_transfer() -> None:
         terms.to_entries([TermStart(2**62 + 1, 1, 5)]),
         terms.to_entries(TermStart(at, at, 5) for at in range(TERMS_MAX + 1)),
     ],
-    ids=["value", "term order", "index order", "future term", "length"],
+    ids=["fingerprint", "term order", "index order", "future term", "length"],
 )
 def test_an_invalid_history_is_rejected(entries: list[Entry]) -> None:
     with pytest.raises(PeerError, match="invalid term history"):

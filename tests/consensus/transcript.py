@@ -470,7 +470,7 @@ def _message(message: Message) -> str:
         words.append(f"at={message.index}/{message.log_term}")
     if message.commit:
         words.append(f"commit={message.commit}")
-    # In other messages, the hint is a term's random value.
+    # In other messages, the hint is a term's fingerprint.
     if message.hint and message.kind in _KINDS_WITH_HINT:
         words.append(f"hint={message.hint}")
     if message.context and message.kind in (MessageKind.HEARTBEAT, MessageKind.HEARTBEAT_RESPONSE):

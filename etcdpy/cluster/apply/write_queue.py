@@ -107,7 +107,7 @@ class WriteQueue:
         self.waiting_count += 1
         self._waiting_bytes += size_bytes
         if is_full:  # the longest queue pays, so that a busy client locks no other out
-            self._reject(self._take(waiting.pop_excess()))
+            self._reject(self._dequeue(waiting.pop_excess()))
 
     def advance(self) -> None:
         """Handle applied entries, if `is_active`: measure the round trip and refill the window."""
@@ -138,7 +138,7 @@ class WriteQueue:
             return
         now_s = self._now_s()
         for queued in self.waiting.pop_while(lambda one: one[2] < now_s or one[0].is_abandoned()):
-            self._reject(self._take(queued))
+            self._reject(self._dequeue(queued))
         # Forwarded proposals can be lost. The result of a later one then frees their room.
         if self.waiting_count and now_s - self._moved_s > _STALL_S + 2 * self.window.round_trip_s:
             self._release_next(now_s)
@@ -147,7 +147,7 @@ class WriteQueue:
     def fail_all(self, cause: bytes) -> None:
         """Fail all waiting writes, because the member is stopping."""
         while self.waiting_count:
-            self._take(self.waiting.pop()).reject(EtcdError(RAFT_INTERNAL, cause))
+            self._dequeue(self.waiting.pop()).reject(EtcdError(RAFT_INTERNAL, cause))
 
     def _release(self) -> None:
         applier, now_s = self._applier, self._now_s()
@@ -158,7 +158,7 @@ class WriteQueue:
 
     def _release_next(self, now_s: float) -> None:
         queued = self.waiting.pop()
-        write = self._take(queued)
+        write = self._dequeue(queued)
         if queued[2] < now_s or write.is_abandoned():
             self._reject(write)
         else:
@@ -166,7 +166,7 @@ class WriteQueue:
             self._moved_s = now_s
             write.start()
 
-    def _take(self, queued: _Queued) -> Write:
+    def _dequeue(self, queued: _Queued) -> Write:
         self.waiting_count -= 1
         self._waiting_bytes -= queued[1]
         if not self.waiting_count:

@@ -186,7 +186,7 @@ class Outbox:
             return
         self.counters.dropped_messages += len(messages)
         for message in messages:
-            if message.kind is APPEND and message.hint != HINT_COMMIT_ONLY:
+            if message.kind is APPEND and not message.is_commit_only:
                 self.latency.failed_count += 1
         self._on_dropped()
 

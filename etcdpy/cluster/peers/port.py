@@ -104,7 +104,7 @@ class PeerPort:
             else:
                 exchange.respond(await self._serve_snapshot(exchange, peer))
         finally:
-            self.transport.served(peer)
+            self.transport.drop_if_unknown(peer)
 
     def _read_handshake(self, exchange: Exchange, *, is_claim: bool) -> Handshake:
         """Raises: PeerConnectionError."""

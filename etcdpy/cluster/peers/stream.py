@@ -212,7 +212,7 @@ class PeerStream(asyncio.Protocol):
             self.is_confirmed = True
             self._owner.on_confirmed(self)
 
-    def _take_messages(self, payload: bytes) -> None:
+    def _deliver_messages(self, payload: bytes) -> None:
         """Decode and deliver a batch. Raises: PeerError if it is misaddressed or rejected."""
         messages = decode_messages(payload)
         sender, to = self._sender, self._to
@@ -268,13 +268,13 @@ class OutgoingStream(PeerStream):
                 if self._close_reason is not None:
                     return
                 if kind is MESSAGES:
-                    self._take_messages(payload)
+                    self._deliver_messages(payload)
                 elif kind is FrameKind.SERVICE_MESSAGE:
                     self._owner.on_service_message(payload)
                 elif kind is FrameKind.GOODBYE:
                     self.end(_read_goodbye(payload))
                 else:
-                    self._take_pong(payload)
+                    self._on_pong(payload)
         except PeerError as error:
             self.end(CloseReason(Cause.PROTOCOL_ERROR, str(error)))
 
@@ -297,7 +297,7 @@ class OutgoingStream(PeerStream):
             return
         self._timer = self._loop.call_later(self._owner.limits.ping_interval_s, self._ping)
 
-    def _take_pong(self, payload: bytes) -> None:
+    def _on_pong(self, payload: bytes) -> None:
         token, self._awaited = self._awaited, b""
         peer_time = payload[len(token) :]
         if not token or not payload.startswith(token) or len(peer_time) not in (0, _TIME.size):
@@ -327,7 +327,7 @@ class IncomingStream(PeerStream):
         self._unread_bytes = 0  # size of the control frames written while the stream was full
         self.last_received_s = self._loop.time()
         self._pinged_s = self.last_received_s
-        self._watch()
+        self._check_liveness()
 
     def data_received(self, data: bytes) -> None:
         """Handle the dialler's batches, service messages and pings."""
@@ -339,7 +339,7 @@ class IncomingStream(PeerStream):
                 if not self.is_confirmed:
                     self._confirm()
                 if kind is MESSAGES:
-                    self._take_messages(payload)
+                    self._deliver_messages(payload)
                 elif kind is FrameKind.PING:
                     self._pinged_s = self.last_received_s
                     now = _TIME.pack(time.time_ns()) if payload.endswith(_TIME_REQUEST) else b""
@@ -375,15 +375,15 @@ class IncomingStream(PeerStream):
         self._write_short(kind, payload)
 
     @property
-    def _can_reassure(self) -> bool:
+    def _can_send_keepalive(self) -> bool:
         """Whether an empty batch may be sent as a sign of life."""
         return self.is_two_way and self.is_confirmed and not (self.is_full or self.is_closing)
 
-    def _watch(self) -> None:
+    def _check_liveness(self) -> None:
         now, limits = self._loop.time(), self._owner.limits
         is_receiving = now - self.last_received_s < limits.ping_interval_s
         is_ping_late = now - self._pinged_s > limits.read_timeout_s / 2
-        if is_receiving and is_ping_late and self._can_reassure:
+        if is_receiving and is_ping_late and self._can_send_keepalive:
             # The ping waits behind data, in buffers that the dialler cannot see draining.
             self.write(encode_messages(()))
         if self._is_draining():  # the peer is reading, and will ping again after our pong
@@ -395,7 +395,9 @@ class IncomingStream(PeerStream):
                 )
             )
             return
-        self._timer = self._loop.call_later(self._owner.limits.ping_interval_s, self._watch)
+        self._timer = self._loop.call_later(
+            self._owner.limits.ping_interval_s, self._check_liveness
+        )
 
 
 def _read_goodbye(payload: bytes) -> CloseReason:

@@ -310,7 +310,7 @@ class PeerTransport:
         """Count a stream's error, and drop an unknown peer that has no stream left."""
         if not self._is_running:
             return
-        self.served(peer)
+        self.drop_if_unknown(peer)
         if not reason.is_ours and reason.cause is not Cause.UNREACHABLE:
             self.counters.rejected[reason.cause] += 1
 
@@ -344,7 +344,7 @@ class PeerTransport:
         if not handshake.peer_urls or unknown_count >= self.limits.unknown_peers_max:
             raise PeerConnectionError(Cause.UNKNOWN, f"unknown member {sender:x}")
 
-    def served(self, peer: Peer) -> None:
+    def drop_if_unknown(self, peer: Peer) -> None:
         """Drop an unknown peer that has no incoming stream left. It may reconnect later."""
         is_known = self._peers.get(peer.member_id) is peer
         if not (self._is_running and peer.is_unknown and is_known and peer.incoming is None):

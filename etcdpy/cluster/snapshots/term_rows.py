@@ -1,7 +1,7 @@
 """The snapshot row that stores Raft's term history (`consensus.terms`), from feature level 6 on.
 
 The history belongs to no state machine, so it has a number of its own in snapshots. This is a disk
-format: there is exactly one row, `[0, [[term, index, value], ...]]`.
+format: there is exactly one row, `[0, [[term, index, fingerprint], ...]]`.
 """
 
 from collections.abc import Callable, Iterator, Sequence

@@ -130,7 +130,7 @@ class OldFiles:
             return f"entry {index} of term {term} is not known to the cluster"
         # After a rollback, a term can have had two leaders; see `consensus.terms`.
         start = next(one for one in starts if one.term == term)
-        if start.value == UNKNOWN or start in old_starts:
+        if start.fingerprint == UNKNOWN or start in old_starts:
             return ""
         is_stored = storage.first_index() <= index <= storage.last_index()
         if is_stored and storage.entries(index, index + 1, 0)[0] == old.last:

@@ -53,7 +53,7 @@ class KeptLog:
         Return the evidence of a conflict, or "". Raft compares the entries after the snapshot.
         """
         for start in starts:
-            if start.value != terms.UNKNOWN and self._starts.get(start.term, start) != start:
+            if start.fingerprint != terms.UNKNOWN and self._starts.get(start.term, start) != start:
                 return f"term {start.term} starts with different entries in the two logs"
         index = min(max(self._log.end.hard_state[2], self._log.spans.compacted_index), meta.index)
         own = self._log.spans.term(index)

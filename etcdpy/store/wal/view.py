@@ -71,7 +71,7 @@ class LogView:
             found = self._entries[start:end]
             if len(found) == 1 or size_of(found) + ENTRY_OVERHEAD_BYTES * len(found) <= bytes_max:
                 return found
-        return fitting(self._entries, start, end, bytes_max)
+        return prefix_within(self._entries, start, end, bytes_max)
 
     def extend(self, entries: Sequence[Entry]) -> None:
         """Append entries, replacing any existing ones from their first index onward.
@@ -142,7 +142,7 @@ class LogView:
             self._released = 0
 
 
-def fitting(entries: list[Entry], start: int, end: int, bytes_max: int) -> list[Entry]:
+def prefix_within(entries: list[Entry], start: int, end: int, bytes_max: int) -> list[Entry]:
     """Return the prefix of `entries[start:end]` that fits in `bytes_max`, but at least one."""
     size = 0
     for position in range(start, end):

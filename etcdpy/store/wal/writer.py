@@ -93,7 +93,7 @@ class Wal:
         self._frame_bytes = 0  # size of the last frame
         self._average_bytes = 0  # moving average of the sizes of about the last eight frames
         self._begun: tuple[HardStateTuple | None, Sequence[EntryTuple]] | None = None
-        self._use(current)
+        self._switch_to_segment(current)
 
     @classmethod
     def create(
@@ -170,7 +170,7 @@ class Wal:
         body = self._packer.pack((hard_state, entries))
         if self._zeros_after(body):
             return None
-        self._put(BATCH, body, 0)
+        self._write_frame(BATCH, body, 0)
         self._begun = hard_state, entries
         return self._handle
 
@@ -237,7 +237,7 @@ class Wal:
             self._failure = _CLOSED
             self._files.close(self._handle)
 
-    def _use(self, current: OpenSegment) -> None:
+    def _switch_to_segment(self, current: OpenSegment) -> None:
         self.segments.append(current.segment)
         self._current = current.segment
         self._salt = current.segment.header.salt
@@ -258,7 +258,7 @@ class Wal:
     def _write(self, kind: int, body: bytes) -> None:
         if self._link.end >= self._rotation_bytes:
             self._rotate()
-        self._put(kind, body, self._zeros_after(body))
+        self._write_frame(kind, body, self._zeros_after(body))
         try:
             self._files.fdatasync(self._handle)
         except OSError as error:
@@ -272,7 +272,7 @@ class Wal:
             return 0
         return min(self._limits.ahead_bytes, max(0, self._limits.segment_bytes - end))
 
-    def _put(self, kind: int, body: bytes, zeros_bytes: int) -> None:
+    def _write_frame(self, kind: int, body: bytes, zeros_bytes: int) -> None:
         """Write one frame and `zeros_bytes` zeros after it, without syncing."""
         sequence, offset, _ = self._link
         frame, crc = encode_frame(self._salt, kind, offset, body)
@@ -303,7 +303,7 @@ class Wal:
             self._files.close(self._handle)
         except OSError as error:
             raise self._failed("create a segment in", self.directory, error) from error
-        self._use(current)
+        self._switch_to_segment(current)
 
     def _raise_if_failed(self) -> None:
         if self._failure:

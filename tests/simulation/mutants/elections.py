@@ -8,6 +8,7 @@ from etcdpy.consensus.codec import decode_conf_change
 from etcdpy.consensus.core import HANDLERS, Raft
 from etcdpy.consensus.log import RaftLog
 from etcdpy.consensus.messages import (
+    HINT_TRANSFER,
     KINDS_AFTER_PERSIST,
     Entry,
     EntryKind,
@@ -172,7 +173,7 @@ def transfer_to_lagging(patches: Patches) -> None:
     before = election.on_vote_request
 
     def on_vote_request(state: State, message: Message) -> None:
-        if message.hint == election.HINT_TRANSFER:
+        if message.is_transfer:
             message = message._replace(index=1 << 40, log_term=1 << 40)
         before(state, message)
 
@@ -194,7 +195,7 @@ def removed_member_disrupts(patches: Patches) -> None:
             return
         removed, state.removed = state.removed, set()
         if message.kind is MessageKind.VOTE:
-            message = message._replace(hint=election.HINT_TRANSFER)
+            message = message._replace(hint=HINT_TRANSFER)
         before(self, message)
         state.removed |= removed
 

@@ -26,21 +26,21 @@ def old_index_not_compared(patches: Patches) -> None:
     patches.replace_handler(HANDLERS, on_append, before)
 
 
-@mutant("all leaders of a term give it the same value")
-def value_not_random(patches: Patches) -> None:
+@mutant("all leaders of a term give it the same fingerprint")
+def fingerprint_not_random(patches: Patches) -> None:
     patches.replace(terms, "crc32", lambda data: 0)
 
 
-@mutant("a term's value is compared only if its first entry is committed")
+@mutant("a term's fingerprint is compared only if its first entry is committed")
 def only_committed_terms_compared(patches: Patches) -> None:
     def committed(log: RaftLog, term: int) -> bool:
         start = log.terms.find(term)
         return start is not None and start.index <= log.commit
 
-    by_value, by_start = log_conflicts.find_second_leader, log_conflicts._find_start_conflict
+    by_fingerprint, by_start = log_conflicts.find_second_leader, log_conflicts._find_start_conflict
 
-    def find_second_leader(log: RaftLog, term: int, value: int) -> str:
-        return by_value(log, term, value) if committed(log, term) else ""
+    def find_second_leader(log: RaftLog, term: int, fingerprint: int) -> str:
+        return by_fingerprint(log, term, fingerprint) if committed(log, term) else ""
 
     def find_start_conflict(log: RaftLog, starts: Sequence[TermStart]) -> str:
         return by_start(log, [start for start in starts if committed(log, start.term)])
@@ -124,7 +124,7 @@ def vote_response_not_compared(patches: Patches) -> None:
 @mutant("read served from a log that conflicts with the read index")
 def read_index_not_compared(patches: Patches) -> None:
     def on_read_index_response(state: State, message: Message) -> None:
-        reads._release_own(state, message.context, message.index)
+        reads._release_own(state, message.read_id, message.index)
 
     patches.replace_handler(HANDLERS, on_read_index_response, reads.on_read_index_response)
 
