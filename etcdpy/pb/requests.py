@@ -2,8 +2,8 @@
 """The KV requests other than transactions, with their readers and writers.
 
 The readers accept fields in any order and skip unknown ones. If a field occurs twice, the last
-value counts. Each first tries its scanner, which makes no call per field. A scanner accepts only
-canonical bytes, and leaves all others and all errors to the reader.
+value counts. Those of frequent requests first try a scanner, which makes no call per field. A
+scanner accepts only canonical bytes, and leaves all others and all errors to the reader.
 """
 
 # ruff: noqa: PLR0912
@@ -375,34 +375,8 @@ class CompactionRequest(V3Request):
         return number_field(b"\x08", self.revision) + number_field(b"\x10", self.physical)
 
 
-def scan_compaction(data: bytes, at: int, end: int) -> CompactionRequest | None:
-    """Decode the CompactionRequest in `data[at:end]`, or return None."""
-    request, last_tag = CompactionRequest(), 0
-    try:
-        while at < end:
-            tag, number = data[at], data[at + 1]
-            if number < 0x80:
-                at += 2
-            else:
-                number, at = read_varint(data, at + 1)
-            if tag <= last_tag:
-                return None
-            last_tag = tag
-            if tag == 0x08 and not number >> 63:
-                request.revision = number
-            elif tag == 0x10:
-                request.physical = number != 0
-            else:
-                return None
-    except (IndexError, MalformedError):
-        return None
-    return request if at == end else None
-
-
 def read_compaction(data: bytes) -> CompactionRequest:
     """Decode a CompactionRequest. Raises: MalformedError."""
-    if (scanned := scan_compaction(data, 0, len(data))) is not None:
-        return scanned
     request, reader = CompactionRequest(), Reader(data, "CompactionRequest")
     while reader.next():
         field = reader.field

@@ -17,6 +17,7 @@ class _Request(NamedTuple):
     reader: str
     arguments: tuple[str, ...]
     docstring: str
+    has_scanner: bool = True
 
 
 _KEY_RANGE = ("key", "range_end")
@@ -32,6 +33,7 @@ _REQUESTS = {
         "read_compaction",
         ("revision",),
         "Discards the history before `revision`. With `physical`, the response waits for that.",
+        has_scanner=False,
     ),
 }
 
@@ -93,8 +95,8 @@ _SCANS = {
 _DOCSTRING = """The KV requests other than transactions, with their readers and writers.
 
 The readers accept fields in any order and skip unknown ones. If a field occurs twice, the last
-value counts. Each first tries its scanner, which makes no call per field. A scanner accepts only
-canonical bytes, and leaves all others and all errors to the reader.
+value counts. Those of frequent requests first try a scanner, which makes no call per field. A
+scanner accepts only canonical bytes, and leaves all others and all errors to the reader.
 """
 _IMPORTS = """# ruff: noqa: PLR0912
 from typing import Final
@@ -131,7 +133,8 @@ def modules(types: Types) -> dict[str, str]:
         lines += [f"{prefix}{value.name}: Final = {value.number}" for value in enum.values]
     for name, request in _REQUESTS.items():
         lines += _class(types[name], request)
-        lines += _scanner(types[name], request)
+        if request.has_scanner:
+            lines += _scanner(types[name], request)
         lines += _reader(types[name], request)
     return {"requests.py": "\n".join(lines) + "\n"}
 
@@ -202,8 +205,9 @@ def _reader(message: Descriptor, request: _Request) -> Iterator[str]:
     has_range, name = request.arguments == _KEY_RANGE, message.name
     yield f"def {request.reader}(data: bytes) -> {name}:"
     yield f'    """Decode a {name}. Raises: MalformedError."""'
-    yield f"    if (scanned := {_scanner_name(request)}(data, 0, len(data))) is not None:"
-    yield "        return scanned"
+    if request.has_scanner:
+        yield f"    if (scanned := {_scanner_name(request)}(data, 0, len(data))) is not None:"
+        yield "        return scanned"
     yield f'    request, reader = {name}(), Reader(data, "{name}")'
     if has_range:
         yield '    key = range_end = b""'
