@@ -12,7 +12,7 @@ from typing import Final
 from google.protobuf.message import Message
 
 from etcdpy.base.go.grpc_codes import Code
-from etcdpy.base.loops import running_loop, to_thread
+from etcdpy.base.loops import running_loop
 from etcdpy.http.exchange import Exchange
 from etcdpy.http.grpc.client_call import TIMED_OUT, CallResult, Status
 from etcdpy.http.grpc.local import InProcessServer, LocalClient
@@ -80,7 +80,6 @@ class Gateway:
         self._operations_max = operations_max
         self._body_bytes_max = port.message_bytes_max * _BODY_BYTES_PER_MESSAGE
         self._turn = asyncio.Lock()  # long responses are sent in order of arrival
-        self._is_websocket_loaded = False
 
     async def serve(self, exchange: Exchange) -> None:
         """Handle one HTTP request."""
@@ -105,9 +104,6 @@ class Gateway:
         if is_named and not self._uses_certificates and await _is_auth_enabled(self._port):
             exchange.respond(_WITH_NAME)
             return
-        if has_socket and not self._is_websocket_loaded:
-            await to_thread(websocket.preload)
-            self._is_websocket_loaded = True
         await self._serve_method(exchange, client, target, has_socket=has_socket)
 
     async def _serve_method(

@@ -46,11 +46,6 @@ def find_token(exchange: Exchange) -> bytes:
     return token.strip(" ").encode("utf-8", "surrogateescape")
 
 
-def preload() -> None:
-    """Import the `websockets` library. It takes about 70 ms, so use a thread."""
-    import websockets.server  # noqa: F401, PLC0415
-
-
 def accept(
     exchange: Exchange, stream: LocalStream, text_bytes_max: int, request: "UnaryRequest | None"
 ) -> "WebSocketClient | None":
