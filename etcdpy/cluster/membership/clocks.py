@@ -13,6 +13,7 @@ from collections.abc import Callable
 
 from etcdpy.base.go.durations import NS_PER_S, format_duration
 from etcdpy.base.go.gojson.writer import format_time
+from etcdpy.base.log_thinning import LogThinner
 from etcdpy.base.system.steady_clock import steady_ns
 from etcdpy.cluster.peers.transport import PeerTransport
 from etcdpy.tree.tree import EXPIRATION_NS_MIN
@@ -26,7 +27,7 @@ RELEASED_NS = 1_767_225_600 * NS_PER_S  # 2026-01-01T00:00:00Z
 #: A larger clock difference is logged, as in etcd.
 DIFFERENCE_MAX_NS = 1_000_000_000
 #: The interval between clock drift warnings, as in etcd.
-WARNING_INTERVAL_NS = 30_000_000_000
+WARNING_INTERVAL_S = 30.0
 
 
 class WallClock:
@@ -92,7 +93,7 @@ class ClockDriftMonitor:
 
     def __init__(self, transport: PeerTransport) -> None:
         self._transport = transport
-        self._next_ns = 0  # no further warning before this time
+        self._thinner = LogThinner(interval_s=WARNING_INTERVAL_S)
 
     @property
     def differences_ns(self) -> dict[int, int]:
@@ -106,15 +107,13 @@ class ClockDriftMonitor:
         )
 
     def check(self) -> None:
-        """Log the differences that are too large, at most once per WARNING_INTERVAL_NS."""
-        if steady_ns() < self._next_ns:
-            return
-        for member_id, difference_ns in self.differences_ns.items():
-            if abs(difference_ns) > DIFFERENCE_MAX_NS:
-                self._next_ns = steady_ns() + WARNING_INTERVAL_NS
+        """Log the differences that are too large, at most once per WARNING_INTERVAL_S."""
+        large = [one for one in self.differences_ns.items() if abs(one[1]) > DIFFERENCE_MAX_NS]
+        if large and self._thinner.is_due(steady_ns() / NS_PER_S):
+            for member_id, ahead_ns in large:
                 log.warning(
                     "the clock difference against peer %x is too high [%s > %s]",
                     member_id,
-                    format_duration(abs(difference_ns)),
+                    format_duration(abs(ahead_ns)),
                     format_duration(DIFFERENCE_MAX_NS),
                 )

@@ -7,6 +7,7 @@ from typing import Final
 
 from etcdpy.base.go.durations import format_duration
 from etcdpy.base.go.gotext import go_quote_bytes
+from etcdpy.base.log_thinning import LogThinner
 from etcdpy.base.logs import fields
 
 log = logging.getLogger("etcdpy.etcdserver")
@@ -22,17 +23,15 @@ class SlowLog:
     def __init__(self, limit_ns: int) -> None:
         """A request is slow if it takes longer than `limit_ns`."""
         self.limit_ns = limit_ns
-        self._logged_s = -LOG_INTERVAL_S
+        self._thinner = LogThinner(interval_s=LOG_INTERVAL_S)
         self._skipped_count = 0
 
     def is_due(self) -> bool:
         """Return whether to `log` a slow request now; otherwise count it for the next line."""
-        now_s = time.monotonic()
-        if now_s - self._logged_s < LOG_INTERVAL_S:
-            self._skipped_count += 1
-            return False
-        self._logged_s = now_s
-        return True
+        if self._thinner.is_due(time.monotonic()):
+            return True
+        self._skipped_count += 1
+        return False
 
     def log(self, request: str, took_ns: int, details: Mapping[str, bytes | int]) -> None:
         """Log a slow request. `details` must not contain values, passwords or tokens."""

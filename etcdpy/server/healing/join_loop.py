@@ -10,6 +10,7 @@ from etcdpy.base.dialing import resolve
 from etcdpy.base.errors import PeerError
 from etcdpy.base.go.addresses import join_host_port
 from etcdpy.base.go.os_errors import reason_of
+from etcdpy.base.log_thinning import LogThinner
 from etcdpy.base.loops import running_loop
 from etcdpy.cluster.peers.client import PeerClient
 from etcdpy.http.exchange import Exchange
@@ -34,8 +35,6 @@ log = logging.getLogger("etcdpy.etcdserver")
 #: The pause between rounds grows from the first value to the second.
 RETRY_MIN_S = 0.05
 RETRY_MAX_S = 1.0
-#: An unchanged reason for waiting is logged again after this long.
-LOG_INTERVAL_S = 60.0
 
 _OLDER_RELEASE = (
     "its peers run an older release, which cannot add or replace members automatically; use"
@@ -56,7 +55,7 @@ class JoinLoop:
         self._credentials = credentials
         self._has_news = asyncio.Event()
         self._is_asking = False
-        self._logged_s: dict[str, float] = {}  # by reason
+        self._thinner = LogThinner()
         self.waiting = Waiting("the member looks for its cluster", self._on_peer, self._serve_join)
 
     async def run(self, listen_s: float, remember: Callable[[], None]) -> JoinResponse | None:
@@ -88,10 +87,7 @@ class JoinLoop:
     def explain(self, reason: str, *, is_quiet: bool = False) -> None:
         """Show on `/readyz` what the member waits for, and log it unless `is_quiet`."""
         self.waiting.report(f"the member waits to join its cluster: {reason}")
-        now_s = running_loop().time()
-        self._logged_s = {k: at for k, at in self._logged_s.items() if now_s - at < LOG_INTERVAL_S}
-        if not is_quiet and reason not in self._logged_s:
-            self._logged_s[reason] = now_s
+        if not is_quiet and self._thinner.is_due(running_loop().time(), reason):
             log.warning("%s", self.waiting.condition.refusal)
 
     async def _ask_all(self) -> dict[str, JoinResponse | str]:

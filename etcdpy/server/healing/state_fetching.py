@@ -17,6 +17,7 @@ from typing import Final
 from etcdpy.base.condition import State
 from etcdpy.base.errors import ConfigError, NoSpaceError, PeerError
 from etcdpy.base.levels import SELF_HEALING
+from etcdpy.base.log_thinning import LogThinner
 from etcdpy.base.loops import running_loop, sleep, to_thread
 from etcdpy.base.versions import PEER_VERSION
 from etcdpy.cluster.apply.quarantine import describe
@@ -57,8 +58,6 @@ RETRY_FULL_S = 10.0
 LISTEN_S = 3.0
 #: Without --auto-repair, the member exits after this time. It may have no peers any more.
 PATIENCE_S = 60.0
-#: An unchanged reason for waiting is logged again after this long.
-LOG_INTERVAL_S = 60.0
 #: Limit for the peer URLs that are learned from handshakes.
 URLS_MAX: Final = 64
 
@@ -125,7 +124,7 @@ class StateFetcher:
     async def run(self, tls: ClientTls | None) -> str:
         """Make the store loadable, and return what was done. Raises: NoDonorError, FatalError."""
         loop, delay_s = running_loop(), RETRY_MIN_S
-        began_s = loop.time()
+        began_s, thinner = loop.time(), LogThinner()
         log_at_s = began_s + LISTEN_S
         async with PeerClient(tls, _LIMITS.dial_timeout_s) as client:
             while True:
@@ -145,8 +144,7 @@ class StateFetcher:
                     self.waiting.report(
                         f"the member waits for a peer's snapshot ({reasons}); {_REMEDY}"
                     )
-                if loop.time() >= log_at_s:
-                    log_at_s += LOG_INTERVAL_S
+                if loop.time() >= log_at_s and thinner.is_due(loop.time()):
                     log.warning("%s", self.waiting.condition.refusal)
                 await sleep(delay_s)
                 delay_s = min(2 * delay_s, RETRY_MAX_S)

@@ -3,6 +3,7 @@
 import logging
 from typing import Final
 
+from etcdpy.base.log_thinning import LogThinner
 from etcdpy.server.backup.shipping.status import ShippingStatus
 
 log = logging.getLogger("etcdpy.backup")
@@ -17,7 +18,7 @@ class Reporter:
     """Warns while the backup fails or is behind, and logs when that has ended."""
 
     def __init__(self) -> None:
-        self._due_s = float("-inf")
+        self._thinner = LogThinner(interval_s=WARNING_INTERVAL_S)
         self._has_warned = False
 
     def check(self, status: ShippingStatus, delay: str, now_s: float) -> None:
@@ -26,8 +27,8 @@ class Reporter:
             if self._has_warned and status.shipped is not None:
                 self._has_warned = False
                 log.info("the backup to %s has caught up", status.url)
-        elif now_s >= self._due_s:
-            self._due_s, self._has_warned = now_s + WARNING_INTERVAL_S, True
+        elif self._thinner.is_due(now_s):
+            self._has_warned = True
             log.warning(
                 "the backup to %s is %.0fs and %d entries behind: %s",
                 status.url,

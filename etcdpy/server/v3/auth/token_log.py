@@ -9,6 +9,7 @@ from time import monotonic
 from typing import Final
 
 from etcdpy.base import logs
+from etcdpy.base.log_thinning import LogThinner
 
 log = logging.getLogger("etcdpy.auth")
 
@@ -21,13 +22,11 @@ class TokenLog:
     """Logs at most one rejected token per interval."""
 
     def __init__(self) -> None:
-        self._next_s = 0.0
+        self._thinner = LogThinner(interval_s=LINE_INTERVAL_S)
 
     def reject(self, token: bytes) -> None:
         """Log that a token is invalid or has expired."""
-        now_s = monotonic()
-        if now_s >= self._next_s:
-            self._next_s = now_s + LINE_INTERVAL_S
+        if self._thinner.is_due(monotonic()):
             fingerprint = sha256(token).hexdigest()[:_FINGERPRINT_DIGITS]
             fields = logs.fields("invalid auth token", token_fingerprint=fingerprint)
             log.warning("invalid auth token (token-fingerprint %s)", fingerprint, extra=fields)
