@@ -8,7 +8,7 @@ from base64 import b64encode
 from collections.abc import Iterator
 
 from tests.conformance.auth_sides import ROOT, Request, authorization, put
-from tests.http.rawsocket import FORM_HEAD, request
+from tests.harness.raw_http import FORM_HEAD, request
 
 BOB = "bob:pw"
 SECRET = "for-root-alone"

@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 
 from tests.conformance.normalising import sort_nodes
 from tests.conformance.side_by_side import Pair
-from tests.http.rawsocket import FORM_HEAD, request
+from tests.harness.raw_http import FORM_HEAD, request
 
 AUTH = "/v2/auth"
 ROOT = "root:pw"

@@ -20,7 +20,7 @@ from tests.conformance.normalising import CORS, of_any_release
 from tests.conformance.side_by_side import Pair
 from tests.harness.cluster import Cluster, ClusterMember, request_json
 from tests.harness.process import Kind, Member, wait_until
-from tests.http.rawsocket import exchange, request
+from tests.harness.raw_http import exchange, request
 
 T = TypeVar("T")
 

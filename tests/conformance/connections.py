@@ -4,7 +4,7 @@ Each is sent to both servers. `END` is a final request that closes the connectio
 shows whether the server had kept the connection open.
 """
 
-from tests.http.rawsocket import FORM_HEAD, put, request
+from tests.harness.raw_http import FORM_HEAD, put, request
 
 KEY = b"/v2/keys/wire"
 GET = request(target=b"/version", is_last=False)

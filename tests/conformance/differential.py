@@ -12,11 +12,9 @@ import argparse
 import json
 import posixpath
 import re
-import socket
 import sys
 import tempfile
 import time
-from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -35,9 +33,9 @@ from tests.conformance.random_requests import (
 )
 from tests.conformance.side_by_side import Pair, running_pair
 from tests.harness.process import Member
+from tests.harness.raw_http import Wire, WireError, read_all
 from tests.harness.reference import Trait, lacks
 
-DEADLINE_S = 20.0
 #: An open watch that is silent for this long is assumed to have delivered all its events.
 QUIET_S = 0.15
 #: The tolerance for expiration times and TTLs, since the servers are queried one after the other.
@@ -66,15 +64,8 @@ class Reply(NamedTuple):
         return None
 
 
-class Stream:
-    """A connection whose responses are read incrementally."""
-
-    def __init__(self, port: int) -> None:
-        self.sock = socket.create_connection(("127.0.0.1", port), DEADLINE_S)
-        self._data = b""
-
-    def close(self) -> None:
-        self.sock.close()
+class Stream(Wire):
+    """A connection whose responses are read as `Reply`s."""
 
     def read(self, method: str, *, is_watch: bool = False) -> Reply:
         """Read one response, or only the head of a watch that stays open.
@@ -88,21 +79,17 @@ class Stream:
         if reply.field(b"Transfer-Encoding") == b"chunked":
             if is_watch:
                 return Reply(head, b"", is_ended=False)
-            return Reply(head, b"".join(iter(self._read_chunk, b"")))
+            return Reply(head, b"".join(iter(self.read_chunk, b"")))
         length = reply.field(b"Content-Length")
-        if length is None:
-            return Reply(head, self._rest())
-        return Reply(head, self._exactly(int(length)))
+        if length is None:  # etcd resets the connection if it has not read the whole request
+            return Reply(head, self.unread + read_all(self.sock))
+        return Reply(head, self.read_exactly(int(length)))
 
     def _read_head(self) -> bytes:
-        head = self._until(b"\r\n\r\n")
+        head = self.read_until(b"\r\n\r\n")
         if head.startswith(b"HTTP/1.1 100"):
-            return self._until(b"\r\n\r\n") + b"\r\nContinued: yes"
+            return self.read_until(b"\r\n\r\n") + b"\r\nContinued: yes"
         return head
-
-    def _read_chunk(self) -> bytes:
-        size = int(self._until(b"\r\n"), 16)
-        return self._exactly(size + 2)[:-2]
 
     def read_chunks(self, quiet_s: float) -> tuple[list[bytes], bool]:
         """Return the chunks that arrive before a pause, and whether the body has ended."""
@@ -110,39 +97,13 @@ class Stream:
         self.sock.settimeout(quiet_s)
         try:
             while True:
-                chunks.append(self._read_chunk())
+                chunks.append(self.read_chunk())
                 if not chunks[-1]:
                     return chunks[:-1], True
         except TimeoutError:
-            if self._data:
-                chunks.append(b"PARTIAL " + self._data)
+            if self.unread:
+                chunks.append(b"PARTIAL " + self.unread)
             return chunks, False
-
-    def _fill(self) -> None:
-        part = self.sock.recv(1 << 18)
-        if not part:
-            raise ConnectionError(f"closed after {self._data!r}")
-        self._data += part
-
-    def _until(self, mark: bytes) -> bytes:
-        while mark not in self._data:
-            self._fill()
-        found, _, self._data = self._data.partition(mark)
-        return found
-
-    def _exactly(self, size: int) -> bytes:
-        while len(self._data) < size:
-            self._fill()
-        found, self._data = self._data[:size], self._data[size:]
-        return found
-
-    def _rest(self) -> bytes:
-        found, self._data = self._data, b""
-        # Etcd resets the connection if it has not read the whole request.
-        with suppress(ConnectionResetError):
-            while part := self.sock.recv(1 << 18):
-                found += part
-        return found
 
 
 def used_stream(member: Member) -> Stream:
@@ -327,7 +288,7 @@ class Comparer:
         stream.sock.sendall(step.encode())
         try:
             reply = stream.read(step.method)
-        except (ConnectionError, TimeoutError) as error:
+        except (WireError, ConnectionError, TimeoutError) as error:
             reply = Reply(b"HTTP/1.1 0 " + str(error).encode() + b"\r\nConnection: close", b"")
         if reply.field(b"Connection") == b"close":
             stream.close()

@@ -10,12 +10,42 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from tests.conformance import normalising
-from tests.conformance.rawhttp import Head, WatchReader, Wire
 from tests.conformance.transcript import Step
+from tests.harness.raw_http import DEADLINE_S, Head, Wire, WireError
 
 #: A watch that is silent for this long has no more events. A short time is enough, because watchers
 #: are notified before the writer gets its response.
 QUIET_S = 0.05
+
+
+class WatchReader:
+    """The body of an open watch, line by line."""
+
+    def __init__(self, wire: Wire) -> None:
+        self.wire = wire
+        self.is_ended = False
+        self._text = b""
+
+    def collect(self, count: int, quiet_s: float) -> list[bytes]:
+        """Return the new lines after `count` or more and a pause of `quiet_s`, or at the end.
+
+        Raises: WireError if fewer lines arrive before the deadline.
+        """
+        end = time.monotonic() + DEADLINE_S
+        while not self.is_ended:
+            have = self._text.count(b"\n")
+            left_s = quiet_s if have >= count else max(0.05, end - time.monotonic())
+            self.wire.sock.settimeout(left_s)
+            try:
+                part = self.wire.read_chunk()
+            except TimeoutError:
+                if have < count:
+                    raise WireError(f"{have} of {count} events came: {self._text!r}") from None
+                break
+            self.is_ended = part == b""
+            self._text += part
+        *lines, self._text = self._text.split(b"\n")
+        return lines
 
 
 class Player:

@@ -10,8 +10,8 @@ from tests.conformance import corrections
 from tests.conformance.normalising import of_any_release
 from tests.conformance.record import start_fresh
 from tests.harness.process import AS_3_5, Kind, Member
+from tests.harness.raw_http import exchange
 from tests.harness.reference import in_3_5_wording
-from tests.http.rawsocket import exchange
 
 # The order matters: later patterns would also match what earlier ones replace.
 _VARYING = (

@@ -16,8 +16,8 @@ from tests.conformance.auth_sides import ROOT, Request, authorization, compare_r
 from tests.conformance.side_by_side import Pair, normal, running_pair
 from tests.harness.client import Connection
 from tests.harness.process import Kind, Launcher, Member
+from tests.harness.raw_http import FORM_HEAD, connect, exchange, request
 from tests.harness.reference import Trait, lacks
-from tests.http.rawsocket import FORM_HEAD, connect, exchange, request
 
 pytest_plugins = ("tests.harness.plugin",)
 pytestmark = [pytest.mark.slow, pytest.mark.live]

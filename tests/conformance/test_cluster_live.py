@@ -35,8 +35,8 @@ from tests.harness.client import Connection
 from tests.harness.cluster import wait_until_reconfigurable
 from tests.harness.link_proxy import Cut
 from tests.harness.process import wait_until
+from tests.harness.raw_http import request
 from tests.harness.reference import is_at_least
-from tests.http.rawsocket import request
 
 pytestmark = [pytest.mark.slow, pytest.mark.live]
 

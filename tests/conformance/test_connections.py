@@ -9,8 +9,8 @@ import pytest
 from tests.conformance import connections, corrections, differences
 from tests.conformance.side_by_side import Pair, running_pair
 from tests.harness.batching import parametrize_batched
+from tests.harness.raw_http import put
 from tests.harness.reference import Trait, is_at_least, lacks
-from tests.http.rawsocket import put
 
 pytestmark = pytest.mark.live
 

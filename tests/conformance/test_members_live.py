@@ -14,8 +14,8 @@ from tests.conformance.side_by_side import Pair, normal, running_pair
 from tests.harness.batching import parametrize_batched
 from tests.harness.cluster import wait_until_reconfigurable
 from tests.harness.process import Member
+from tests.harness.raw_http import exchange, request
 from tests.harness.reference import Trait, is_at_least, lacks
-from tests.http.rawsocket import exchange, request
 
 pytestmark = [pytest.mark.live, pytest.mark.etcd_3_4]
 

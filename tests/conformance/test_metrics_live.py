@@ -19,8 +19,8 @@ from etcdpy.server.monitoring.metrics.requests import REQUESTS
 from tests.conformance.side_by_side import Pair, running_pair
 from tests.harness.cluster import Cluster
 from tests.harness.process import Kind, Member, wait_until
+from tests.harness.raw_http import request
 from tests.harness.reference import Trait, lacks
-from tests.http.rawsocket import request
 from tests.server.monitoring.metrics.etcd_3_5 import THEIRS
 
 pytestmark = [

@@ -10,10 +10,9 @@ from pathlib import Path
 import pytest
 
 from tests.conformance.proxy_responses import shown
-from tests.conformance.rawhttp import Wire
 from tests.harness.process import Kind, Member, wait_until
 from tests.harness.proxy import Proxy
-from tests.harness.raw_http import ask
+from tests.harness.raw_http import Wire, ask
 
 DEADLINE_S = 20.0
 

@@ -13,8 +13,8 @@ from tests.conformance import corrections, differences
 from tests.conformance.side_by_side import Pair, normal, running_pair
 from tests.harness.batching import parametrize_batched
 from tests.harness.process import Member
+from tests.harness.raw_http import FORM_HEAD, exchange, put, request
 from tests.harness.reference import Trait, lacks
-from tests.http.rawsocket import FORM_HEAD, exchange, put, request
 
 pytestmark = pytest.mark.live
 

@@ -26,7 +26,7 @@ Servers in the test's own process:
 
 Clients and commands:
 - `client`: an HTTP/1 connection without retries.
-- `raw_http`: HTTP/1 requests as raw bytes.
+- `raw_http`: HTTP/1 requests and responses as raw bytes.
 - `http2`: an HTTP/2 client over TLS.
 - `blocking_client`: a blocking gRPC client.
 - `auth_requests`: etcdctl commands and HTTP requests with credentials.

@@ -14,7 +14,7 @@ import pytest
 
 from etcdpy.base.http_defaults import BODY_BYTES_MAX, HEADER_BYTES_MAX
 from etcdpy.http.overload.limit_tracking import Limits
-from tests.http.rawsocket import (
+from tests.harness.raw_http import (
     FORM_HEAD,
     connect,
     exchange,

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 import pytest
 
 from etcdpy.http.overload.limit_tracking import Limits
+from tests.harness.raw_http import exchange, put, request
 from tests.http.mutations import PIECES, mutate
-from tests.http.rawsocket import exchange, put, request
 from tests.http.server import ServerThread
 
 ROUNDS = 300

@@ -21,7 +21,7 @@ from tests.harness.metrics import metrics
 from tests.harness.originals import find_original
 from tests.harness.ports import free_port
 from tests.harness.process import Kind, Launcher, Member, wait_until
-from tests.http.rawsocket import connect, exchange, put, read_all, read_response, request
+from tests.harness.raw_http import connect, exchange, put, read_all, read_response, request
 
 DEADLINE_S = 30.0
 

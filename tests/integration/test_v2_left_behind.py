@@ -10,11 +10,11 @@ from contextlib import ExitStack
 import etcd
 import pytest
 
-from tests.conformance.rawhttp import Wire, WireError
 from tests.harness.cluster import Cluster
 from tests.harness.healing import DEADLINE_S, make_leader
 from tests.harness.originals import find_original
 from tests.harness.process import Kind, wait_until
+from tests.harness.raw_http import Wire, WireError
 from tests.server.proxy.v2.serving import ProxyThread
 
 pytestmark = [

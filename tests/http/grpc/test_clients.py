@@ -21,8 +21,8 @@ from etcdpy.http.tls.settings import TlsSettings
 from tests.harness.certificates import Authority, Pair
 from tests.harness.originals import find_original
 from tests.harness.process import wait_until
+from tests.harness.raw_http import connect
 from tests.http.grpc.services import CHAT, ECHO, LARGE, LATE, Services
-from tests.http.rawsocket import connect
 from tests.http.server import ServerThread
 
 DEADLINE_S = 10.0

@@ -16,9 +16,17 @@ from etcdpy.server.v2.plans import KeysRenderer
 from etcdpy.tree.command import Command, CommandKind
 from tests.harness.loop_thread import DEADLINE_S
 from tests.harness.process import wait_until
+from tests.harness.raw_http import (
+    FORM_HEAD,
+    connect,
+    exchange,
+    put,
+    read_all,
+    read_response,
+    request,
+)
 from tests.harness.virtual_time import run_virtual
 from tests.http.backend import TreeBackend
-from tests.http.rawsocket import FORM_HEAD, connect, exchange, put, read_all, read_response, request
 from tests.http.server import ServerThread
 from tests.http.socketless import Transport
 from tests.http.socketless import connect as connect_socketless

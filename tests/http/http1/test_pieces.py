@@ -12,8 +12,8 @@ from collections.abc import Iterator
 
 import pytest
 
+from tests.harness.raw_http import connect, put, read_all, request
 from tests.http.mutations import mutate
-from tests.http.rawsocket import connect, put, read_all, request
 from tests.http.server import ServerThread
 
 STREAMS = 30

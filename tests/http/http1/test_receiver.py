@@ -10,8 +10,8 @@ from etcdpy.base.http_defaults import HEADER_BYTES_MAX
 from etcdpy.http.http1.receiver import BodyPart, Event, Receiver, Rejection
 from etcdpy.http.messages import wire
 from etcdpy.http.messages.request_head import Head, HeadReader
+from tests.harness.raw_http import put, request
 from tests.http.mutations import PIECES
-from tests.http.rawsocket import put, request
 
 GET = request(is_last=False)
 PUT = put(b"/a", b"value=1", is_last=False)

@@ -17,9 +17,9 @@ from etcdpy.http.sockets.acceptor import CLEARTEXT
 from etcdpy.http.sockets.protocol_detection import ProtocolDetector
 from tests.harness.loop_thread import DEADLINE_S
 from tests.harness.process import wait_until
+from tests.harness.raw_http import connect, exchange, put, read_all, read_response, request
 from tests.http.grpc.client import Client, Port
 from tests.http.grpc.services import CHAT, ECHO, LARGE, Services
-from tests.http.rawsocket import connect, exchange, put, read_all, read_response, request
 from tests.http.server import ServerThread
 
 

@@ -18,8 +18,8 @@ from etcdpy.http.tls.settings import TlsSettings
 from tests.harness.certificates import client_context
 from tests.harness.ports import free_port
 from tests.harness.process import Kind, wait_until
+from tests.harness.raw_http import read_all, request
 from tests.harness.secure import Files, SecureMember
-from tests.http.rawsocket import read_all, request
 from tests.http.server import ServerThread
 from tests.http.tls.probe import is_served
 

@@ -10,9 +10,9 @@ from etcdpy.http.sockets.acceptor import ConnectionInfo
 from etcdpy.server.member.route_tables import CLIENT_ROUTES, CLIENT_ROUTES_WITH_DISCOVERY
 from etcdpy.server.v2.discovery_service import SIZE_MAX, TTL_S, make_token
 from etcdpy.tree.command import Command
+from tests.harness.raw_http import exchange, request
 from tests.http.backend import TreeBackend
 from tests.http.direct_calls import with_exchange
-from tests.http.rawsocket import exchange, request
 from tests.http.server import ServerThread
 
 

@@ -6,8 +6,7 @@ from contextlib import ExitStack
 
 import pytest
 
-from tests.conformance.rawhttp import Wire, WireError
-from tests.harness.raw_http import get, put
+from tests.harness.raw_http import Wire, WireError, get_key, put_key
 from tests.http.server import ServerThread
 from tests.server.proxy.v2.serving import ProxyThread, url_of
 
@@ -36,7 +35,7 @@ def test_only_a_watch_that_asks_gets_whitespace_and_it_never_ends_without_an_eve
             wire.sock.shutdown(socket.SHUT_WR)
             with pytest.raises(WireError):
                 b"".join(iter(wire.read_chunk, b""))
-        event = put(server.port)[1]
+        event = put_key(server.port)[1]
         for wire in silent:
             assert wire.read_chunk() == event
         for wire in once:
@@ -49,8 +48,8 @@ def test_only_a_watch_that_asks_gets_whitespace_and_it_never_ends_without_an_eve
 @pytest.mark.parametrize("text", ["", "0", "-1", "1.5", "5s", "true", "3601", "9" * 30])
 def test_an_invalid_interval_is_rejected_only_for_a_watch(text):
     with ServerThread() as server:
-        status, body = get(server.port, f"/v2/keys/?wait=true&heartbeat={text}")
+        status, body = get_key(server.port, f"/v2/keys/?wait=true&heartbeat={text}")
         error = json.loads(body)
         assert (status, error["errorCode"]) == (400, 209)
         assert error["cause"] == '"heartbeat" must be a whole number of seconds from 1 to 3600'
-        assert get(server.port, f"/v2/keys/?heartbeat={text}")[0] == 200
+        assert get_key(server.port, f"/v2/keys/?heartbeat={text}")[0] == 200

@@ -15,7 +15,7 @@ from etcdpy.server.v2.listing_body import INLINE_LISTING_NODES_MAX
 from etcdpy.tree import old_values
 from tests.harness.loop_thread import DEADLINE_S
 from tests.harness.process import wait_until
-from tests.http.rawsocket import connect, exchange, read_all, request
+from tests.harness.raw_http import connect, exchange, read_all, request
 from tests.http.server import ServerThread
 from tests.server.v2 import oracle
 from tests.server.v2.asking import ask

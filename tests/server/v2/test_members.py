@@ -13,9 +13,9 @@ from etcdpy.http.messages.wire import Request, Response
 from etcdpy.server.settings.flags.limits import ADMIN_BODY_BYTES_MAX
 from etcdpy.server.v2.members import get_peer_members, serve_members
 from etcdpy.tree.stored_membership import Member, MembershipFailure
+from tests.harness.raw_http import exchange, request
 from tests.http.backend import CLIENT_URL, MEMBER_ID, PEER_URL, TreeBackend
 from tests.http.direct_calls import call_handler, with_exchange
-from tests.http.rawsocket import exchange, request
 from tests.http.server import ServerThread
 
 STARTED = Member(0x5302E706B84D961, ("http://p:1", "http://p:2"), "s1", ("http://c:1",))

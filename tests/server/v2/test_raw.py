@@ -6,7 +6,7 @@ from functools import partial
 import pytest
 
 from etcdpy.base.http_defaults import BODY_BYTES_MAX
-from tests.http.rawsocket import exchange, request
+from tests.harness.raw_http import exchange, request
 from tests.http.server import ServerThread
 from tests.server.proxy.v2.serving import ProxyThread, url_of
 from tests.server.v2 import asking

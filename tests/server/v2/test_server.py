@@ -9,7 +9,7 @@ import pytest
 from etcdpy.cluster.apply.applier import ResultReceiver
 from etcdpy.server.member.route_tables import PEER_ROUTES
 from etcdpy.tree.command import Command
-from tests.http.rawsocket import connect, exchange, put, read_all, request
+from tests.harness.raw_http import connect, exchange, put, read_all, request
 from tests.http.server import ServerThread
 from tests.tree import writes
 

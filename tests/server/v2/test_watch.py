@@ -24,7 +24,7 @@ from etcdpy.tree.history import History
 from etcdpy.tree.tree import Tree
 from etcdpy.tree.watch import Watcher
 from tests.harness.process import wait_until
-from tests.http.rawsocket import connect, exchange, put, read_all, read_response, request
+from tests.harness.raw_http import connect, exchange, put, read_all, read_response, request
 from tests.http.server import ServerThread
 from tests.tree import writes
 

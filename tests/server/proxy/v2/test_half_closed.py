@@ -7,7 +7,7 @@ import pytest
 from tests.conformance.proxy_responses import shown
 from tests.harness.loop_thread import DEADLINE_S
 from tests.harness.process import wait_until
-from tests.harness.raw_http import ask, put
+from tests.harness.raw_http import ask, put_key
 from tests.http.server import ServerThread
 from tests.server.proxy.v2.serving import ProxyThread, ScriptedMember, read_head, url_of
 
@@ -36,7 +36,7 @@ def test_the_response_matches_a_members(requests: bytes, is_coalescing: bool) ->
         ServerThread() as member,
         ProxyThread([url_of(member.port)], proxy_coalesce=is_coalescing, cors=()) as proxy,
     ):
-        put(member.port)
+        put_key(member.port)
         assert parse_responses(ask(proxy.port, requests)) == parse_responses(
             ask(member.port, requests)
         )
@@ -46,7 +46,7 @@ def test_the_response_matches_a_members(requests: bytes, is_coalescing: bool) ->
 @pytest.mark.parametrize("requests", [PAST, FUTURE, GET + PAST, GET + FUTURE])
 def test_no_connection_to_a_member_is_left_behind(requests: bytes) -> None:
     with ServerThread() as member, ProxyThread([url_of(member.port)]) as proxy:
-        put(member.port)
+        put_key(member.port)
         for _ in range(5):
             ask(proxy.port, requests)
         upstream = proxy.members.upstream

@@ -10,10 +10,9 @@ import pytest
 from etcdpy.http.tls.contexts import ClientTls
 from etcdpy.server.proxy.v2 import failover, upstream
 from etcdpy.server.proxy.v2.stats import ProxyStats
-from tests.conformance.rawhttp import Wire, WireError
 from tests.harness.loop_thread import DEADLINE_S
 from tests.harness.process import wait_until
-from tests.harness.raw_http import get, put
+from tests.harness.raw_http import Wire, WireError, get_key, put_key
 from tests.harness.virtual_time import run_virtual
 from tests.server.proxy.v2.serving import ProxyThread, ScriptedMember, read_head
 
@@ -50,13 +49,13 @@ def test_a_hanging_member_is_avoided_until_it_responds_again(monkeypatch):
             proxy.call(lambda: proxy.members.director.refresh([one.url, two.url]))
             return proxy.call(proxy.members.available)[0].url
 
-        assert get(proxy.port) == (200, b"one")
+        assert get_key(proxy.port) == (200, b"one")
         monkeypatch.setattr(failover, "HEALTH_CHECK_AFTER_S", 0.02)
         monkeypatch.setattr(failover, "RESPONSE_TIMEOUT_S", 0.5)
         runs.clear()
-        assert get(proxy.port) == (200, b"two")
+        assert get_key(proxy.port) == (200, b"two")
         assert first_after_a_refresh() == two.url
-        assert put(proxy.port, b"") == (200, b"two")
+        assert put_key(proxy.port, b"") == (200, b"two")
         runs.set()
         wait_until(lambda: first_after_a_refresh() == one.url, DEADLINE_S, "it is used again")
 
@@ -75,7 +74,7 @@ def test_a_slow_write_is_not_aborted_while_its_member_responds(monkeypatch):
         ScriptedMember(responding(b"two")) as two,
         ProxyThread([one.url, two.url]) as proxy,
     ):
-        assert put(proxy.port, b"") == (200, b"one")
+        assert put_key(proxy.port, b"") == (200, b"one")
         assert two.connections_count == 0
 
 
@@ -110,7 +109,7 @@ def test_only_a_plain_wait_outlasts_a_hang_unless_that_is_long(monkeypatch, is_l
             wire.send("GET", f"/v2/keys/a?wait=true{query}", {}, None)
             assert wire.read_head().status == 200
         monkeypatch.setattr(failover, "HEALTH_CHECK_AFTER_S", 0.02)
-        assert get(proxy.port) == (200, b"two")
+        assert get_key(proxy.port) == (200, b"two")
         with pytest.raises(WireError):
             indexed.read_chunk()
         if is_long:

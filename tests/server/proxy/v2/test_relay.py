@@ -9,10 +9,9 @@ import time
 import pytest
 
 from etcdpy.server.proxy.v2.upstream import Timeouts
-from tests.conformance.rawhttp import Wire
 from tests.harness.loop_thread import DEADLINE_S
 from tests.harness.process import wait_until
-from tests.harness.raw_http import ask, get, put
+from tests.harness.raw_http import Wire, ask, get_key, put_key
 from tests.http.server import ServerThread
 from tests.server.proxy.v2.serving import (
     ProxyThread,
@@ -79,7 +78,7 @@ def test_response_headers_are_sorted_and_hop_by_hop_ones_dropped() -> None:
 def test_requests_share_a_connection_and_are_answered_in_order() -> None:
     with ServerThread() as server, ProxyThread([url_of(server.port)]) as proxy:
         for _ in range(3):
-            assert put(proxy.port)[0] in (200, 201)
+            assert put_key(proxy.port)[0] in (200, 201)
         request = b"GET /v2/keys/a HTTP/1.1\r\nHost: x\r\n\r\n"
         responses = ask(proxy.port, request * 2000)
         assert responses.count(b"HTTP/1.1 200 OK") == 2000
@@ -97,10 +96,10 @@ def test_many_pipelined_requests_that_the_proxy_answers_itself() -> None:
 def test_members_are_tried_in_order_and_a_dead_one_is_skipped() -> None:
     dead = dead_url()
     with ServerThread() as server, ProxyThread([dead, url_of(server.port)]) as proxy:
-        assert put(proxy.port)[0] == 201  # the dead member received nothing, so a retry is safe
+        assert put_key(proxy.port)[0] == 201  # the dead member received nothing, so a retry is safe
         assert [e.url for e in proxy.members.available()] == [url_of(server.port)]
-        assert get(proxy.port)[0] == 200
-        status, body = get(proxy.port, "/v2/config/local/proxy")
+        assert get_key(proxy.port)[0] == 200
+        status, body = get_key(proxy.port, "/v2/config/local/proxy")
         assert (status, body) == (200, b'{"endpoints":["%b"]}\n' % url_of(server.port).encode())
         assert proxy.members.stats.dropped["PUT", "failed_sending_request"] == 1
 
@@ -108,9 +107,9 @@ def test_members_are_tried_in_order_and_a_dead_one_is_skipped() -> None:
 def test_without_members_the_response_has_etcds_error_message() -> None:
     with ProxyThread([dead_url()]) as proxy:
         tried = b'{"message":"httpproxy: unable to get response from 1 endpoint(s)"}'
-        assert get(proxy.port) == (502, tried)
-        assert get(proxy.port) == (503, NO_ENDPOINTS_ERROR)
-        assert put(proxy.port) == (503, NO_ENDPOINTS_ERROR)
+        assert get_key(proxy.port) == (502, tried)
+        assert get_key(proxy.port) == (503, NO_ENDPOINTS_ERROR)
+        assert put_key(proxy.port) == (503, NO_ENDPOINTS_ERROR)
 
 
 def test_a_write_that_a_member_may_have_seen_is_not_sent_to_another() -> None:
@@ -124,10 +123,10 @@ def test_a_write_that_a_member_may_have_seen_is_not_sent_to_another() -> None:
         ScriptedMember(die) as dying,
         ProxyThread([dying.url, url_of(server.port)]) as proxy,
     ):
-        status, _ = put(proxy.port)
+        status, _ = put_key(proxy.port)
         assert status == 502
         assert sum(head.startswith(b"PUT") for head in asked) == 1  # a probe may come too
-        assert get(proxy.port)[0] == 404  # the write was not repeated
+        assert get_key(proxy.port)[0] == 404  # the write was not repeated
 
 
 def test_a_read_that_a_member_did_not_answer_is_retried_on_another() -> None:
@@ -139,7 +138,7 @@ def test_a_read_that_a_member_did_not_answer_is_retried_on_another() -> None:
         ScriptedMember(die) as dying,
         ProxyThread([dying.url, url_of(server.port)]) as proxy,
     ):
-        assert get(proxy.port)[0] == 404
+        assert get_key(proxy.port)[0] == 404
         assert [e.url for e in proxy.members.available()] == [url_of(server.port)]
 
 
@@ -151,7 +150,7 @@ def test_a_pooled_connection_that_the_member_closed_does_not_mark_it_as_failed()
 
     with ScriptedMember(respond_once_then_die) as member, ProxyThread([member.url]) as proxy:
         for _ in range(4):
-            assert get(proxy.port) == (200, b"ok")
+            assert get_key(proxy.port) == (200, b"ok")
         assert len(proxy.members.available()) == 1
 
 
@@ -193,7 +192,7 @@ def test_a_watch_receives_each_event_at_once_and_ends_with_its_client() -> None:
             watch.send("GET", path, {}, None, is_last=False)
             assert watch.read_head().status == 200
             for number in range(3):
-                put(proxy.port, b"value=%d" % number)
+                put_key(proxy.port, b"value=%d" % number)
                 assert b'"value":"%d"' % number in watch.read_chunk()
         wait_until(
             lambda: server.call(lambda: server.backend.tree.hub.count) == 0,
@@ -206,8 +205,8 @@ def test_a_large_body_is_streamed_both_ways() -> None:
     size = 3 * 1024 * 1024
     with ServerThread() as server, ProxyThread([url_of(server.port)]) as proxy:
         body = b"value=" + b"x" * size
-        assert put(proxy.port, body)[0] == 201
-        status, got = get(proxy.port)
+        assert put_key(proxy.port, body)[0] == 201
+        status, got = get_key(proxy.port)
         assert status == 200
         assert got.count(b"x") >= size
 
@@ -221,7 +220,7 @@ def test_a_truncated_large_chunked_body_is_not_forwarded_as_complete() -> None:
         body = b"value=" + b"x" * (2 << 20)
         response = ask(proxy.port, head + b"%x\r\n%b\r\n" % (len(body), body))
         assert b" 50" in response.partition(b"\r\n")[0]
-        assert get(proxy.port)[0] == 404
+        assert get_key(proxy.port)[0] == 404
 
 
 @pytest.mark.parametrize(
@@ -255,7 +254,7 @@ def test_a_connection_with_an_unfinished_request_body_is_not_reused() -> None:
             wait_until(lambda: has_responded(proxy), DEADLINE_S, "the member has answered")
             client.sendall(chunk)
             assert client.recv(65536).startswith(b"HTTP/1.1 200 OK")
-        assert get(proxy.port) == (200, b"ok")
+        assert get_key(proxy.port) == (200, b"ok")
         assert member.connections_count == 2
 
 
@@ -274,13 +273,13 @@ def test_a_silent_member_times_out() -> None:
         ProxyThread([member.url], timeouts=timeouts) as proxy,
     ):
         began_s = time.monotonic()
-        assert get(proxy.port)[0] == 502
+        assert get_key(proxy.port)[0] == 502
         assert time.monotonic() - began_s >= 0.05
 
 
 def test_a_readonly_proxy_forwards_only_get() -> None:
     with ServerThread() as server, ProxyThread([url_of(server.port)], proxy="readonly") as proxy:
-        assert get(proxy.port)[0] == 404
+        assert get_key(proxy.port)[0] == 404
         for method in (b"PUT", b"POST", b"DELETE", b"HEAD", b"OPTIONS", b"FOO"):
             response = ask(proxy.port, method + b" /v2/keys/a HTTP/1.1\r\nHost: x\r\n\r\n")
             head, _, body = response.partition(b"\r\n\r\n")
@@ -302,14 +301,14 @@ def test_requests_over_the_connection_limit_are_rejected_without_marking_a_membe
         proxy.members.upstream.connections_max = 1
         held.sendall(b"GET /v2/keys/a HTTP/1.1\r\nHost: x\r\n\r\n")
         wait_until(lambda: member.connections_count == 1, DEADLINE_S, "the member is asked")
-        assert get(proxy.port) == (503, b'{"message":"httpproxy: too many requests at once"}')
+        assert get_key(proxy.port) == (503, b'{"message":"httpproxy: too many requests at once"}')
         assert len(proxy.members.available()) == 1
 
 
 def test_the_proxy_serves_its_own_metrics() -> None:
     with ServerThread() as server, ProxyThread([url_of(server.port)]) as proxy:
-        get(proxy.port)
-        status, body = get(proxy.port, "/metrics")
+        get_key(proxy.port)
+        status, body = get_key(proxy.port, "/metrics")
         lines = body.decode().splitlines()
         assert status == 200
         assert 'etcd_proxy_requests_total{method="GET"} 1' in lines

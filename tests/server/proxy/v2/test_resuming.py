@@ -6,8 +6,7 @@ from contextlib import ExitStack
 import pytest
 
 from etcdpy.server.proxy.v2 import group as groups
-from tests.conformance.rawhttp import WireError
-from tests.harness.raw_http import put
+from tests.harness.raw_http import WireError, put_key
 from tests.http.server import ServerThread
 from tests.server.proxy.v2.serving import ProxyThread, begun, index_of, url_of, watch
 from tests.tree import writes
@@ -29,14 +28,14 @@ def write_elsewhere(server):
 def test_a_quiet_key_resumes_even_beside_a_client_that_has_missed_an_event(is_shared):
     with ExitStack() as stack:
         server, proxy = start(stack, is_shared=is_shared)
-        index = index_of(put(server.port)[1])
+        index = index_of(put_key(server.port)[1])
         write_elsewhere(server)
         queries = [f"&waitIndex={since}" for since in (index, index + 1)]
         # In the proxy's loop, so that they arrive together.
         missed, quiet = proxy.call(lambda: [watch(stack, proxy.port, one) for one in queries])
         assert json.loads(missed.read_body("GET", missed.read_head()))["errorCode"] == 401
         begun(quiet)
-        event = put(server.port)[1]
+        event = put_key(server.port)[1]
         assert quiet.read_chunk() == event
 
 
@@ -44,12 +43,12 @@ def test_a_quiet_key_resumes_even_beside_a_client_that_has_missed_an_event(is_sh
 def test_a_stream_from_a_past_index_gets_every_visible_event(is_shared):
     with ExitStack() as stack:
         server, proxy = start(stack, is_shared=is_shared)
-        events = [put(server.port, path=f"/v2/keys/a/{name}")[1] for name in ("x", "_y", "z")]
+        events = [put_key(server.port, path=f"/v2/keys/a/{name}")[1] for name in ("x", "_y", "z")]
         query = f"&recursive=true&stream=true&waitIndex={index_of(events[0])}"
         wires = [watch(stack, proxy.port, query) for _ in range(2)]
         for wire in wires:
             begun(wire)
-        events.append(put(server.port, path="/v2/keys/a/x")[1])
+        events.append(put_key(server.port, path="/v2/keys/a/x")[1])
         del events[1]
         for wire in wires:
             body = b""
@@ -65,7 +64,7 @@ def test_a_stream_whose_client_pauses_has_no_gap_and_does_not_fall_silent(is_sha
         wire = watch(stack, proxy.port, "&stream=true")
         first = int(begun(wire).headers["X-Etcd-Index"]) + 1
         for _ in range(400):
-            put(server.port, b"value=" + b"v" * 30_000)
+            put_key(server.port, b"value=" + b"v" * 30_000)
         indexes, rest = [], b""
         try:
             while len(indexes) < 400 and (chunk := wire.read_chunk()):

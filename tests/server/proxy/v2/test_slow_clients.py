@@ -11,7 +11,7 @@ from etcdpy.http.http1 import connection
 from etcdpy.http.overload.limit_tracking import Limit
 from tests.harness.loop_thread import DEADLINE_S
 from tests.harness.process import wait_until
-from tests.harness.raw_http import get
+from tests.harness.raw_http import get_key
 from tests.server.proxy.v2.serving import ProxyThread, ScriptedMember, read_head
 
 GET = b"GET /v2/keys/a HTTP/1.1\r\nHost: x\r\n\r\n"
@@ -102,7 +102,7 @@ def test_a_connection_that_waited_for_a_slow_client_serves_the_next_one() -> Non
             left = len(first + last)
             while left > 0:
                 left -= len(slow.recv(NARROW_BYTES))
-            assert get(proxy.port) == (200, b"ok")
+            assert get_key(proxy.port) == (200, b"ok")
         assert member.connections_count == 1
         assert proxy.errors == []
 
@@ -127,7 +127,7 @@ def test_at_most_one_response_is_buffered_for_a_client_that_does_not_read() -> N
         slow.sendall(GET * 20)
         wait_until_full(proxy)
         for _ in range(5):
-            assert get(proxy.port)[0] == 200
+            assert get_key(proxy.port)[0] == 200
         assert held_bytes(proxy) < FULL_BYTES + len(BODY) + NARROW_BYTES
         slow.shutdown(socket.SHUT_WR)
         assert receive(slow).count(b"x") == 20 * len(BODY)
@@ -152,7 +152,7 @@ def test_a_member_is_paused_even_if_the_head_alone_fills_the_clients_buffer() ->
         wait_until_full(proxy)
         is_large.set()
         for _ in range(20):
-            assert get(proxy.port)[0] == 200
+            assert get_key(proxy.port)[0] == 200
         assert held_bytes(proxy) < len(BODY) + 3 * READ_BYTES
 
 
@@ -164,7 +164,7 @@ def test_a_client_that_never_reads_is_disconnected() -> None:
             lambda: reached[Limit.SEND_TIMEOUT] == 1, DEADLINE_S, "the client is disconnected"
         )
         wait_until(lambda: not proxy.server._connections, DEADLINE_S, "it is forgotten")
-        _, body = get(proxy.port, "/metrics")
+        _, body = get_key(proxy.port, "/metrics")
         assert b'etcdpy_limit_reached_total{flag="send-timeout"} 1\n' in body
 
 

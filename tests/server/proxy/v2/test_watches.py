@@ -12,10 +12,9 @@ from contextlib import ExitStack, contextmanager
 import pytest
 
 from etcdpy.server.proxy.v2 import group as groups
-from tests.conformance.rawhttp import Wire, WireError
 from tests.harness.loop_thread import DEADLINE_S
 from tests.harness.process import wait_until
-from tests.harness.raw_http import put
+from tests.harness.raw_http import Wire, WireError, put_key
 from tests.http.server import ServerThread
 from tests.server.proxy.v2.serving import (
     ProxyThread,
@@ -49,10 +48,10 @@ def test_many_watches_share_one_and_all_receive_the_event() -> None:
         heads = [begun(wire) for wire in wires]
         assert {head.headers["X-Etcd-Index"] for head in heads} == {"3"}
         wait_until(lambda: upstream_count(server) == 1, DEADLINE_S, "one watch at the member")
-        put(proxy.port)
+        put_key(proxy.port)
         assert {index_of(wire.read_chunk()) for wire in wires} == {4}
         assert all(wire.read_chunk() == b"" for wire in wires[:50])
-        put(proxy.port)
+        put_key(proxy.port)
         assert {index_of(wire.read_chunk()) for wire in wires[50:]} == {5}
         stats = proxy.members.stats
         # The proxy counts an event after it has sent it, so read between its callbacks.
@@ -65,7 +64,7 @@ def test_a_long_poll_that_comes_back_misses_nothing(monkeypatch: pytest.MonkeyPa
         wire = watch(stack, proxy.port)
         begun(wire)
         for number in range(20):
-            put(proxy.port, b"value=%d" % number)
+            put_key(proxy.port, b"value=%d" % number)
         seen = [index_of(wire.read_chunk())]
         assert wire.read_chunk() == b""
         while seen[-1] < 23:
@@ -85,18 +84,18 @@ def test_a_watch_without_an_index_starts_at_the_members_index() -> None:
     with serving() as (server, proxy), ExitStack() as stack:
         begun(watch(stack, proxy.port, "&stream=true"))
         for number in range(30):
-            status, response = put(server.port, b"value=%d" % number)
+            status, response = put_key(server.port, b"value=%d" % number)
             assert status in (200, 201)
             wire = watch(stack, proxy.port, "&stream=true")
             assert int(begun(wire).headers["X-Etcd-Index"]) == index_of(response)
-        put(server.port, b"value=last")
+        put_key(server.port, b"value=last")
         assert index_of(wire.read_chunk()) == 3 + 31
 
 
 def test_past_events_are_fetched_once_for_all_clients() -> None:
     with serving() as (server, proxy), ExitStack() as stack:
         for number in range(10):
-            put(server.port, b"value=%d" % number)
+            put_key(server.port, b"value=%d" % number)
         # In the proxy's loop, so that they arrive together however slowly they are sent.
         query = "&stream=true&waitIndex=7"
         wires = proxy.call(lambda: [watch(stack, proxy.port, query) for _ in range(20)])
@@ -104,7 +103,7 @@ def test_past_events_are_fetched_once_for_all_clients() -> None:
             assert begun(wire).headers["X-Etcd-Index"] == "13"
             assert [index_of(wire.read_chunk()) for _ in range(7)] == list(range(7, 14))
         assert index_of(watch_once(stack, proxy.port, 5)) == 5
-        put(server.port)
+        put_key(server.port)
         assert {index_of(wire.read_chunk()) for wire in wires} == {14}
         assert proxy.members.stats.shared_opened_count < 20
         wait_until(lambda: upstream_count(server) == 1, DEADLINE_S, "one watch at the member")
@@ -213,11 +212,11 @@ def test_a_watch_fails_over_to_another_member_without_a_gap() -> None:
             begun(wire)
         assert {index_of(wire.read_chunk()) for wire in wires if wire is wires[0]} == {4}
         for number in range(5):  # 4 to 8, of which the first was already delivered
-            put(second.port, b"value=%d" % number)
+            put_key(second.port, b"value=%d" % number)
         proxy.call(lambda: proxy.members.fail(proxy.members.available()[0], "test"))
         streams[0].shutdown(socket.SHUT_RDWR)
         for number in range(5, 8):
-            put(second.port, b"value=%d" % number)
+            put_key(second.port, b"value=%d" % number)
         assert [index_of(wires[0].read_chunk()) for _ in range(7)] == list(range(5, 12))
         assert proxy.members.stats.shared_aborted_count == 0
         assert proxy.errors == []
@@ -255,24 +254,24 @@ def test_a_disconnected_client_is_forgotten_and_the_watch_lingers_for_its_return
 def test_a_stream_from_an_old_index_continues() -> None:
     """On a member, such a stream delivers one event and then stalls."""
     with serving() as (server, proxy), ExitStack() as stack:
-        put(server.port)
+        put_key(server.port)
         wire = watch(stack, proxy.port, "&stream=true&waitIndex=4")
         begun(wire)
         assert index_of(wire.read_chunk()) == 4
-        put(server.port)
+        put_key(server.port)
         assert index_of(wire.read_chunk()) == 5
 
 
 def test_a_stream_receives_a_removal_once() -> None:
     """A member sends it twice to a watcher of exactly that key."""
     with serving() as (server, proxy), ExitStack() as stack:
-        put(server.port)
+        put_key(server.port)
         wire = watch(stack, proxy.port, "&stream=true")
         begun(wire)
         with Wire(server.port) as direct:
             direct.send("DELETE", "/v2/keys/a", {}, None)
             direct.read_body("DELETE", direct.read_head())
-        put(server.port)
+        put_key(server.port)
         assert [index_of(wire.read_chunk()) for _ in range(2)] == [5, 6]
 
 
@@ -286,5 +285,5 @@ def test_the_proxy_can_serve_an_index_that_the_members_have_cleared() -> None:
                 direct.read_body("PUT", direct.read_head())
         wire = watch(stack, proxy.port, "&waitIndex=4")
         begun(wire)
-        put(server.port)
+        put_key(server.port)
         assert index_of(wire.read_chunk()) == 1014
