@@ -21,7 +21,7 @@ from etcdpy.mvcc.lease.requests import (
 )
 from etcdpy.pb.base import V3Request
 from etcdpy.pb.requests import read_compaction, read_delete_range, read_put
-from etcdpy.pb.single_key import SingleKeyTxn, maybe_read_put, maybe_read_txn
+from etcdpy.pb.single_key import SingleKeyTxn, maybe_read_txn
 from etcdpy.pb.txn import read_txn
 from etcdpy.pb.wire import read_varint, varint
 
@@ -107,11 +107,7 @@ def decode(data: bytes) -> Command:
         if end > len(data):
             raise ValueError("the command is truncated")
         message, user = data[end:], data[begin:end]
-    request: V3Request | None = None
-    if kind == TXN:
-        request = maybe_read_txn(message)
-    elif kind == PUT:
-        request = maybe_read_put(message, 0, len(message))
+    request: V3Request | None = maybe_read_txn(message) if kind == TXN else None
     if request is None:
         request = _READERS[kind](message)
     return Command(kind, request, message, user, auth_revision)

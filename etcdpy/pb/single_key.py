@@ -15,6 +15,7 @@ from etcdpy.pb.requests import (
     TARGET_VERSION,
     DeleteRangeRequest,
     PutRequest,
+    scan_put,
 )
 from etcdpy.pb.txn import TxnRequest, read_txn
 from etcdpy.pb.wire import MalformedError, number_field, read_varint
@@ -28,9 +29,7 @@ _COMPARED_KEY: Final = tags.COMPARE_KEY[0]
 _OPERANDS: Final = tags.COMPARE_VERSION + tags.COMPARE_CREATE_REVISION + tags.COMPARE_MOD_REVISION
 _PUT: Final = tags.REQUEST_OP_REQUEST_PUT[0]
 _DELETE: Final = tags.REQUEST_OP_REQUEST_DELETE_RANGE[0]
-_KEY: Final = tags.PUT_REQUEST_KEY[0]  # the same in a range and in a deletion
-_VALUE: Final = tags.PUT_REQUEST_VALUE[0]
-_LEASE: Final = tags.PUT_REQUEST_LEASE[0]
+_KEY: Final = tags.RANGE_REQUEST_KEY[0]
 #: By the size of a key: a failure branch that reads it, without the key itself.
 _GETS: Final = [
     tags.TXN_REQUEST_FAILURE
@@ -70,30 +69,6 @@ class SingleKeyTxn(V3Request):
         return self.message
 
 
-def maybe_read_put(data: bytes, at: int, end: int) -> PutRequest | None:
-    """Decode the PutRequest in `data[at:end]` if it has only a short key, a value and a lease."""
-    if at + 2 >= end or data[at] != _KEY:
-        return None
-    size = data[at + 1]
-    if not 0 < size < 0x80:
-        return None
-    at += 2
-    begin = value_end = at + size
-    key, lease = data[at:begin], 0
-    try:
-        if begin < end and data[begin] == _VALUE:
-            size, begin = read_varint(data, begin + 1)
-            value_end = begin + size
-        at = value_end
-        if at < end and data[at] == _LEASE:
-            lease, at = read_varint(data, at + 1)
-            if lease >> 63:  # negative
-                return None
-    except MalformedError:
-        return None
-    return PutRequest(key, data[begin:value_end], lease) if at == end else None
-
-
 def maybe_read_txn(data: bytes) -> SingleKeyTxn | None:  # noqa: PLR0911
     """Decode a TxnRequest if it is a `SingleKeyTxn`, as Kubernetes sends for each object."""
     try:
@@ -124,8 +99,8 @@ def maybe_read_txn(data: bytes) -> SingleKeyTxn | None:  # noqa: PLR0911
         return None
     if operation != _PUT and (operation != _DELETE or size != key_size + 2):
         return None
-    put = maybe_read_put(data, at, end)  # the deletion of a key looks like a put without a value
-    if put is None or put.key != key:
+    put = scan_put(data, at, end)  # the deletion of a key looks like a put without a value
+    if put is None or put.key != key or not key or put.has_options:
         return None
     write = SingleKeyTxn(data, put if operation == _PUT else DeleteRangeRequest(key))
     write.target, write.result, write.number, write.has_get = target, result, number, has_get

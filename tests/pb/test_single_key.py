@@ -3,8 +3,8 @@
 from itertools import product
 
 from etcdpy.pb import rpc_pb2 as pb
-from etcdpy.pb.requests import read_put, read_range
-from etcdpy.pb.single_key import find_lookup, maybe_read_put, maybe_read_txn
+from etcdpy.pb.requests import read_range
+from etcdpy.pb.single_key import find_lookup, maybe_read_txn
 
 KEY = b"key"
 
@@ -18,17 +18,11 @@ def variants(data):
             yield data[:at] + bytes([byte]) + data[at + 1 :]
 
 
-def test_puts_agree():
-    for key, value, lease in product((b"k", bytes(127)), (b"", b"v"), (0, 2**63 - 1)):
-        data = pb.PutRequest(key=key, value=value, lease=lease).SerializeToString()
-        assert maybe_read_put(b"x" + data + b"x", 1, len(data) + 1).encode() == data
-        for other in variants(data):
-            if put := maybe_read_put(other, 0, len(other)):
-                assert put.encode() == read_put(other).encode()
-    for options in ({"lease": -1}, {"prev_kv": 1}, {"ignore_value": 1}, {"ignore_lease": 1}):
-        data = pb.PutRequest(key=KEY, **options).SerializeToString()
-        assert maybe_read_put(data, 0, len(data)) is None
-        assert read_put(data).has_options == ("lease" not in options)
+def test_a_put_with_an_option_is_left_to_the_general_reader():
+    compare = {"key": KEY, "version": 1}
+    for option in ({}, {"lease": -1}, {"prev_kv": 1}, {"ignore_value": 1}, {"ignore_lease": 1}):
+        txn = pb.TxnRequest(compare=[compare], success=[{"request_put": {"key": KEY, **option}}])
+        assert (maybe_read_txn(txn.SerializeToString()) is None) == bool(option)
 
 
 def test_transactions_agree():

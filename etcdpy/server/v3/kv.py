@@ -20,7 +20,7 @@ from etcdpy.pb.requests import (
     read_put,
     read_range,
 )
-from etcdpy.pb.single_key import SingleKeyTxn, find_lookup, maybe_read_put, maybe_read_txn
+from etcdpy.pb.single_key import SingleKeyTxn, find_lookup, maybe_read_txn
 from etcdpy.pb.txn import TxnRequest, read_txn
 from etcdpy.server.v3.context import Proposal, ServiceContext, Unary
 from etcdpy.server.v3.deletions import DeletingProposal
@@ -80,7 +80,7 @@ class Put(Unary):
     def handle_request(self, call: Call, message: bytes) -> None:
         """Handle a PutRequest."""
         context = self._context
-        request = maybe_read_put(message, 0, len(message)) or read_put(message)
+        request = read_put(message)
         context.check_available(call)
         if not context.check_quota(call, request):
             return

@@ -11,7 +11,7 @@ from etcdpy.base.go.grpc_codes import Code
 from etcdpy.http.grpc.methods import RpcError
 from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.pb.requests import read_range
-from etcdpy.pb.single_key import maybe_read_put, maybe_read_txn
+from etcdpy.pb.single_key import maybe_read_txn
 from etcdpy.server.v3.context import ServiceContext
 from tests.server.v3.backend import SmallBackend
 from tests.server.v3.caller import Caller
@@ -134,8 +134,6 @@ def test_a_rule_in_any_step_of_admission_applies_to_every_form_of_a_write(
     def reject(*_: object) -> None:
         raise RpcError(Code.ABORTED, "a new rule")
 
-    data = FAST_PUT.SerializeToString()
-    assert maybe_read_put(data, 0, len(data))
     assert all(maybe_read_txn(txn.SerializeToString()) for txn in FAST_TXNS)
     caller = filled()
     monkeypatch.setattr(ServiceContext, step, reject)

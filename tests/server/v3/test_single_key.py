@@ -17,8 +17,8 @@ from etcdpy.mvcc.watch.groups import WITH_PREV_KV, Watcher
 from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.pb.errors import V3Error
 from etcdpy.pb.interval import KeyInterval
-from etcdpy.pb.requests import PutRequest, RangeRequest, read_put, read_range
-from etcdpy.pb.single_key import SingleKeyTxn, find_lookup, maybe_read_put, maybe_read_txn
+from etcdpy.pb.requests import RangeRequest, read_range
+from etcdpy.pb.single_key import SingleKeyTxn, find_lookup, maybe_read_txn
 from etcdpy.pb.txn import Compare, TxnRequest, read_txn
 from etcdpy.server.v3 import context, kv, reads
 from etcdpy.server.v3.backend import RequestLimits
@@ -94,9 +94,7 @@ def damage(random: Random, data: bytes) -> bytes:
     return data[:at] if random.random() < 0.1 else data[:at] + new + data[at + 1 :]
 
 
-def general_form(write: SingleKeyTxn | PutRequest) -> PutRequest | TxnRequest:
-    if isinstance(write, PutRequest):
-        return write
+def general_form(write: SingleKeyTxn) -> TxnRequest:
     compare, txn = Compare(write.operation.key), TxnRequest()
     compare.target, compare.result, compare.number = write.target, write.result, write.number
     txn.compare = [compare]
@@ -106,28 +104,26 @@ def general_form(write: SingleKeyTxn | PutRequest) -> PutRequest | TxnRequest:
 
 
 def test_a_fast_reader_accepts_only_valid_requests_and_agrees_with_the_general_one() -> None:
-    random, accepted = Random(1), [0, 0, 0]
+    random, accepted = Random(1), [0, 0]
     for _ in range(1500):
         key = random.choice(KEYS)
         for request in (draw_put(random, key), draw_txn(random, key, 300), draw_range(random, key)):
             whole = request.SerializeToString()
             for data in (whole, *(damage(random, whole) for _ in range(8))):
-                for is_txn in (False, True):
-                    write = maybe_read_txn(data) if is_txn else maybe_read_put(data, 0, len(data))
-                    if write is not None:
-                        general = read_txn(data) if is_txn else read_put(data)
-                        check_request(general, 1)
-                        assert not is_txn or write.expand().encode() == general.encode(), data
-                        assert cost_of(write) == cost_of(general), data
-                        assert general.is_canonical, data
-                        assert general.encode() == general_form(write).encode(), data
-                        accepted[is_txn] += 1
+                if (write := maybe_read_txn(data)) is not None:
+                    general = read_txn(data)
+                    check_request(general, 1)
+                    assert write.expand().encode() == general.encode(), data
+                    assert cost_of(write) == cost_of(general), data
+                    assert general.is_canonical, data
+                    assert general.encode() == general_form(write).encode(), data
+                    accepted[0] += 1
                 found, is_serializable = find_lookup(data)
                 if found:
                     expected, lookup = read_range(data), RangeRequest(found)
                     lookup.serializable, lookup.limit = is_serializable, min(1, expected.limit)
                     assert lookup.encode() == expected.encode(), data
-                    accepted[2] += 1
+                    accepted[1] += 1
     assert min(accepted) > 300
 
 
@@ -240,7 +236,6 @@ def test_fast_paths_change_no_response_event_or_state(
     assert state_of(follower) == state
 
     for module in (kv, command):
-        monkeypatch.setattr(module, "maybe_read_put", lambda *_: None)
         monkeypatch.setattr(module, "maybe_read_txn", lambda _: None)
     monkeypatch.setattr(kv, "find_lookup", lambda _: (b"", False))
     monkeypatch.setattr(reads, "_is_lookup", lambda _: False)
