@@ -25,7 +25,7 @@ from benchmarks.compare.verdicts import RUN_MAX_S, Comparison
 from benchmarks.overload import clients
 from tests.harness import go
 from tests.harness.process import ROOT
-from tests.harness.releases import FORMAT_9, unpack_release
+from tests.harness.releases import PREVIOUS, unpack_release
 from tests.harness.secure import Files
 
 #: For each case number, the comparison with each release.
@@ -37,12 +37,12 @@ def parse() -> argparse.Namespace:
     add = parser.add_argument
     add("--seed", type=int, default=random.randrange(1_000_000), help="default: a random one")
     add("--minutes", type=float, default=10, help="start no case after this time (default: 10)")
-    add("--against", action="append", help=f"a commit or directory; repeatable ({FORMAT_9})")
+    add("--against", action="append", help=f"a commit or directory; repeatable ({PREVIOUS})")
     add("--candidate", default=str(ROOT), help="a commit or directory (default: this checkout)")
     add("--case", type=int, action="append", help="run only this case of the seed; repeatable")
     add("--seconds", type=float, default=RUN_MAX_S, help="stop a run after this time (default: 15)")
     options = parser.parse_args()
-    options.against = options.against or [FORMAT_9]
+    options.against = options.against or [PREVIOUS]
     return options
 
 

@@ -14,7 +14,7 @@ from etcdpy.base.levels import LATEST
 from tests.deploy.network import DEPLOY, SOURCES, Network, check_cluster, keys_of
 from tests.deploy.statefulset import Pod, objects, start_before_dns
 from tests.harness.process import ROOT
-from tests.harness.releases import FORMAT_5, FORMAT_6, unpack_release
+from tests.harness.releases import PREVIOUS, unpack_release
 from tests.style.blocks import get_block
 
 VOLUME = "/var/lib/etcd"
@@ -167,11 +167,10 @@ def test_the_documented_commands_scale_the_cluster_up_and_down(
     check_cluster(pods, "three again")
 
 
-@pytest.mark.soak
-@pytest.mark.parametrize("release", [FORMAT_5, FORMAT_6])
-def test_an_earlier_release_is_updated_in_place(pods: list[Pod], release: str) -> None:
-    sources = unpack_release(release)
-    show = ["git", "-C", str(DEPLOY), "show", f"{release}:deploy/kubernetes.yaml"]
+@pytest.mark.slow
+def test_the_previous_release_is_updated_in_place(pods: list[Pod]) -> None:
+    sources = unpack_release(PREVIOUS)
+    show = ["git", "-C", str(DEPLOY), "show", f"{PREVIOUS}:deploy/kubernetes.yaml"]
     manifest = subprocess.check_output(show, text=True)
     (before,), (after,) = objects("StatefulSet", manifest), objects("StatefulSet")
     for field in ("serviceName", "selector", "podManagementPolicy", "volumeClaimTemplates"):

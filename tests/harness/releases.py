@@ -12,20 +12,16 @@ from tests.harness.process import ROOT
 
 RELEASES = ROOT / "build" / "releases"
 
-#: The last one with only the v2 API and no feature levels.
-V2_ONLY = "1e02830"
+#: The previous release, with which mixed clusters and rollbacks are tested.
+PREVIOUS, PREVIOUS_VERSION, PREVIOUS_LEVEL = "b623842a", "0.4.0", 9
+
+# Tests run the earlier ones for the data that they write.
 #: The last one that drops large rows from snapshots; it writes format 4.
 FORMAT_4 = "dc9be8a"
-#: The last one that does not bind member IDs to stores; it writes format 5.
+#: Version 0.1.0, which does not bind member IDs to stores; it writes format 5.
 FORMAT_5 = "0d98e2d1"
-#: The last one whose members do not repair themselves; it writes format 6.
-FORMAT_6 = "eac5ed07"
-#: Version 0.2.0, whose members require no proof of their peers; it writes format 7.
-FORMAT_7 = "2e71b2f1"
 #: Version 0.3.0, in which an outage counts against every v2 TTL; it writes format 8.
 FORMAT_8 = "99b96a00"
-#: Version 0.4.0, which has no `/v2/raw` and ignores `after`; it writes format 9.
-FORMAT_9 = "b623842a"
 
 
 def unpack_release(commit: str) -> Path:

@@ -16,7 +16,7 @@ from tests.harness.cluster import UNANSWERED, Cluster, ClusterMember
 from tests.harness.healing import wipe
 from tests.harness.metrics import metrics
 from tests.harness.process import Kind, wait_until
-from tests.harness.releases import FORMAT_5, unpack_release
+from tests.harness.releases import PREVIOUS, PREVIOUS_LEVEL, unpack_release
 from tests.integration.campaign import FAST
 
 pytestmark = pytest.mark.slow
@@ -175,14 +175,14 @@ def test_a_majority_of_a_new_cluster_serves_v3_when_it_is_ready(cluster: Cluster
 def test_a_cluster_can_be_bootstrapped_together_with_the_previous_release(
     cluster: Cluster, old_count: int
 ) -> None:
-    old = unpack_release(FORMAT_5)
+    old = unpack_release(PREVIOUS)
     a, b, c = cluster.members
     for member in (c, b)[:old_count]:
         member.sources = old
     start_only(cluster, a, b)
     cluster.restart([c])
     for member in cluster.members:
-        member.wait_for_log(f" to {V3_ENGINE}\n")
+        member.wait_for_log(f" to {PREVIOUS_LEVEL}\n")
     write_keys(c)
 
     a.kill()

@@ -27,7 +27,7 @@ NEW = "/v2/keys/apps/new"
 MIGRATED = {"LOCK", "etcdpy.format", "member"}
 SIZES = {"one": 1, "three": 3}
 ARCHIVES = [
-    *((f"format{n}-{name}", size) for n in (1, 2, 4, 5, 6, 7, 8) for name, size in SIZES.items()),
+    *((f"format{n}-{name}", size) for n in (1, 2, *range(4, 10)) for name, size in SIZES.items()),
     ("format3-one", 1),
     pytest.param("format3-three", 3, marks=pytest.mark.soak),
 ]
@@ -51,7 +51,8 @@ def test_members_of_an_earlier_release_start_and_accept_writes(
             written = member.request_as("PUT", f"{NEW}{number}", {"value": "v"}, LOGINS[0])
             assert written.json()["node"]["createdIndex"] == known["index"] + number + 1
             assert member.request_as("PUT", NEW, {"value": "v"}, LOGINS[1]).status == 401
-        take_snapshot_at_latest_level(members)
+        is_latest = name.startswith(f"format{LATEST}-")
+        take_snapshot_after("\n" if is_latest else f" to {LATEST}\n", members)
     finally:
         kill(members)
     members = start(tmp_path, size)
@@ -63,16 +64,16 @@ def test_members_of_an_earlier_release_start_and_accept_writes(
         kill(members)
 
 
-def take_snapshot_at_latest_level(members: Sequence[StoredMember]) -> None:
-    """Wait for the migration, and write until each member has a snapshot of the new format."""
+def take_snapshot_after(line: str, members: Sequence[StoredMember]) -> None:
+    """Wait until the members log `line`, and write until each has a later snapshot."""
     for member in members:
-        member.wait_for_log(f" to {LATEST}\n", deadline_s=30.0)
+        member.wait_for_log(line, deadline_s=30.0)
         assert {path.name for path in member.data_dir.iterdir()} == MIGRATED
 
     def have_snapshots() -> bool:
         for _ in range(20):
             members[0].request_as("PUT", NEW, {"value": "v"})
-        since = (member.log_text().partition(f" to {LATEST}\n")[2] for member in members)
+        since = (member.log_text().partition(line)[2] for member in members)
         return all("saved snapshot" in text.partition("start to snapshot")[2] for text in since)
 
     wait_until(have_snapshots, 30.0, "snapshots at the latest level")

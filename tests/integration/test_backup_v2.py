@@ -2,7 +2,6 @@
 
 import json
 import subprocess
-import sys
 from base64 import b64decode
 from collections.abc import Iterator
 from pathlib import Path
@@ -14,7 +13,6 @@ from tests.harness.auth_requests import FAST_HASHES, basic, etcdctl, http, succe
 from tests.harness.certificates import client_context
 from tests.harness.originals import find_original, preferring, version_of
 from tests.harness.process import Kind, Member
-from tests.harness.releases import FORMAT_4, unpack_release
 from tests.harness.saved_v2 import read_saved_v2
 from tests.harness.secure import Files, SecureMember
 
@@ -155,26 +153,6 @@ def test_etcd_serves_a_backup_and_it_comes_back_equal(source, backup, tmp_path, 
         assert "the v2 keys and users are older than the v3 data" in restore(back, again)
         back.start()
         assert (v2_state(back), v3_state(back)) == (v2_state(source), v3_state(source))
-
-
-@pytest.mark.soak
-def test_the_former_release_restores_the_v3_data(source, backup, tmp_path):
-    with Member(Kind.ETCDPY, tmp_path / "old") as old:
-        old.sources = unpack_release(FORMAT_4)
-        arguments = [sys.executable, "-m", "etcdpy", *restore_arguments(old, backup)]
-        subprocess.run(arguments, env=old.environment(), cwd=tmp_path, check=True, timeout=60)
-        assert v3_state(old.start()) == v3_state(source)
-
-
-@pytest.mark.soak
-def test_the_former_release_serves_both_apis_after_a_restore_to_its_level(source, backup, tmp_path):
-    with Member(Kind.ETCDPY, tmp_path / "old") as old:
-        arguments = [sys.executable, "-m", "etcdpy", *restore_arguments(old, backup)]
-        subprocess.run(
-            [*arguments, "--max-feature-level=4"], env=old.environment(), check=True, timeout=60
-        )
-        old.sources = unpack_release(FORMAT_4)
-        assert v2_state(old.start()) == v2_state(source)
 
 
 def test_the_gateway_takes_the_credentials_of_both_apis(source, tmp_path):

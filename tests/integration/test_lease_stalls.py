@@ -19,7 +19,6 @@ from tests.harness import go
 from tests.harness.cluster import Cluster, ClusterMember, request_json
 from tests.harness.prelude import with_prelude
 from tests.harness.process import Kind, Member
-from tests.harness.releases import FORMAT_7, unpack_release
 
 pytestmark = [pytest.mark.soak, pytest.mark.interpreted]
 
@@ -121,22 +120,6 @@ def test_leases_survive_a_stall(
         victims = [members[int(place)] for place in places]
         counts = count_leases(holders, cluster.client_urls, cause, victims)
     assert counts == {"given up": 2 * size if cause == "paused" else 0, "alive": 2 * size}
-
-
-def test_older_followers_confirm_a_stalled_leader_and_then_replace_it(
-    holders: Path, tmp_path: Path
-) -> None:
-    with Cluster(Kind.ETCDPY, tmp_path, 3) as cluster:
-        leader = cluster.members[0]
-        for member in cluster.members[1:]:
-            member.sources = unpack_release(FORMAT_7)
-        start(cluster)
-        target, path = {"targetID": str(int(leader.id, 16))}, "/v3/maintenance/transfer-leadership"
-        request_json(cluster.leader().client_url, "POST", path, target)
-        assert cluster.leader() is leader
-        counts = count_leases(holders, cluster.client_urls, "stalled", [leader])
-        assert cluster.leader() is not leader
-    assert counts == {"given up": 0, "alive": 6}
 
 
 def test_a_lock_ends_on_time_while_100_000_leases_expire(

@@ -22,7 +22,7 @@ from tests.harness.healing import (
 from tests.harness.loop_disk import open_or_skip
 from tests.harness.process import Kind, Member, wait_until
 from tests.harness.proxy import GrpcProxy
-from tests.harness.releases import FORMAT_7, unpack_release
+from tests.harness.releases import PREVIOUS, unpack_release
 from tests.integration.storage.full_disks import await_reserve
 from tests.server.proxy.v2.serving import ProxyThread, url_of
 
@@ -61,7 +61,7 @@ def test_go_clients_leave_a_follower_that_loses_its_link_to_the_leader(
     with Cluster(Kind.ETCDPY, tmp_path, 3, links=True) as cluster:
         leader, witness, follower = cluster.members
         if has_older_peers:
-            leader.sources = witness.sources = unpack_release(FORMAT_7)
+            leader.sources = witness.sources = unpack_release(PREVIOUS)
         make_leader(cluster.start(), leader)
         words = [program, str(CLIENT_COUNT), str(TTL_S), *(m.client_url for m in cluster.members)]
         with (

@@ -1,4 +1,4 @@
-"""A cluster of an earlier release migrates to the newest format, unless that is postponed."""
+"""A cluster at an earlier level migrates to the newest format, unless that is postponed."""
 
 import shutil
 import subprocess
@@ -7,14 +7,13 @@ from pathlib import Path
 
 import pytest
 
-from etcdpy.base.levels import DISK_SAFETY, LATEST, V3_ALARMS, V3_ENGINE
+from etcdpy.base.levels import LATEST, V3_ALARMS
 from etcdpy.mvcc import command
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.harness.blocking_client import BlockingClient
 from tests.harness.cluster import Cluster
 from tests.harness.compaction import write_until_compacted
 from tests.harness.process import ROOT, Kind, Member, run_to_end, wait_until
-from tests.harness.releases import FORMAT_4, FORMAT_5, FORMAT_6, unpack_release
 from tests.harness.snapshot_files import through_a_file
 from tests.integration.campaign import Clients, Round
 from tests.integration.upgrades import (
@@ -22,8 +21,8 @@ from tests.integration.upgrades import (
     OPTIONS,
     PLAN,
     SHORT_TAIL,
+    await_format,
     catch_up,
-    formats,
     has_enough_history,
     make_cluster,
     restart_with,
@@ -38,11 +37,6 @@ LENIENT = "--strict-reconfig-check=false"
 RAISED = f"raised the level of the cluster from 4 to {LATEST}"
 #: Too large to be kept inline, so that it is read from a version file.
 VALUE = b"v" * 2000
-
-
-@pytest.fixture(scope="module")
-def old() -> Path:
-    return unpack_release(FORMAT_4)
 
 
 def call(member: Member, method: str, request: bytes) -> bytes:
@@ -61,10 +55,6 @@ def keys_of(member: Member) -> list[bytes]:
     found = rpc.RangeResponse.FromString(call(member, "Range", request)).kvs
     assert all(pair.value == VALUE for pair in found)
     return [pair.key for pair in found]
-
-
-def await_format(cluster: Cluster, version: int) -> None:
-    wait_until(lambda: formats(cluster) == {version}, DEADLINE_S, f"format {version}")
 
 
 def has_moved(member: Member) -> bool:
@@ -94,20 +84,15 @@ def check_exits(member: Member, text: str) -> None:
     assert "Traceback" not in member.log_text()
 
 
-@pytest.mark.parametrize("goes_back", [1, pytest.param(2, marks=pytest.mark.soak)])
-def test_a_rolling_upgrade_under_load_can_go_back_before_the_last_member(
-    tmp_path: Path, old: Path, goes_back: int
-) -> None:
-    with Clients() as clients, make_cluster(tmp_path, old) as cluster:
+def test_a_migration_under_load_loses_nothing(tmp_path: Path) -> None:
+    with Clients() as clients, make_cluster(tmp_path, ROOT) as cluster:
+        last = cluster.members[-1]
+        last.options = (*OPTIONS, *POSTPONED)
         await_format(cluster.start(), V3_ALARMS)
         load = Round(cluster, PLAN, clients)
         load.begin()
-        *others, last = cluster.members
-        restart_with(ROOT, *others)
-        wait_for_logs("saved snapshot at index", others)
-        restart_with(old, *others[:goes_back])
-        restart_with(ROOT, *others[:goes_back])
-        assert formats(cluster) == {V3_ALARMS}
+        wait_for_logs("saved snapshot at index", cluster.members)
+        last.options = OPTIONS
         restart_with(ROOT, last)
         wait_for_logs(RAISED, cluster.members)
         assert all(map(has_moved, cluster.members))
@@ -116,48 +101,29 @@ def test_a_rolling_upgrade_under_load_can_go_back_before_the_last_member(
         cluster.restart()
         wait_until(partial(has_enough_history, clients), DEADLINE_S, "both APIs make progress")
         load.end()
-        last.kill()
-        last.sources = old
-        check_exits(last, f"unknown format version {LATEST}: this program reads versions 1 to 4")
 
 
-@pytest.mark.parametrize(
-    ("commit", "level"),
-    [(FORMAT_6, DISK_SAFETY), pytest.param(FORMAT_5, V3_ENGINE, marks=pytest.mark.soak)],
-)
-def test_an_upgrade_without_a_migration_can_go_back_until_the_level_rises(
-    tmp_path: Path, commit: str, level: int
-) -> None:
-    previous, held = unpack_release(commit), (f"--max-feature-level={level}", "--auto-repair")
-    with Clients() as clients, make_cluster(tmp_path, previous) as cluster:
-        await_format(cluster.start(), level)
-        load = Round(cluster, PLAN, clients)
-        load.begin()
-        for sources, options in ((ROOT, held), (previous, ()), (ROOT, ())):
-            assert formats(cluster) == {level}
-            for member in cluster.members:
-                member.options = (*OPTIONS, *options)
-                restart_with(sources, member)
-            wait_for_logs("saved snapshot at index", cluster.members)
-        await_format(cluster, LATEST)
-        wait_until(partial(has_enough_history, clients), DEADLINE_S, "both APIs make progress")
-        load.end()
-
-
-def test_the_flag_postpones_the_migration_and_allows_going_back(tmp_path: Path, old: Path) -> None:
+def test_the_flag_postpones_the_migration_of_a_restored_member(tmp_path: Path) -> None:
     with Member(Kind.ETCDPY, tmp_path, *POSTPONED, "--snapshot-count", "3") as member:
+        restore(member, member.data_dir, *POSTPONED)
         put(member.start(), b"a")
-        member.wait_for_log("saved snapshot at index")
         member.kill()
-        member.sources, member.options = old, ()
-        put(member.start(), b"b")
-        member.kill()
-        member.sources = ROOT
-        assert keys_of(member.start()) == [b"a", b"b"]
+        assert not has_moved(member)
+        member.options = ()
+        assert keys_of(member.start()) == [b"a", b"restored"]
         member.wait_for_log(RAISED)
         member.kill()
         member.options = POSTPONED
         check_exits(member, f"is at feature level {LATEST}, above --max-feature-level=4")
+
+
+def test_a_new_single_member_serves_v3_when_it_reports_ready(tmp_path: Path) -> None:
+    ready = "ready to serve client requests"
+    with Member(Kind.ETCDPY, tmp_path) as member:
+        member.launch()
+        wait_until(lambda: ready in member.log_text(), DEADLINE_S, "ready")
+        put(member, b"a")
+        assert f"level of the cluster from 1 to {LATEST}" in member.log_text().partition(ready)[0]
 
 
 def test_one_member_holds_the_cluster_and_cannot_join_a_higher_one(tmp_path: Path) -> None:
@@ -198,13 +164,6 @@ def test_swapping_member_restores_and_removing_it_resets(tmp_path: Path) -> None
         member.kill()
         shutil.rmtree(member.data_dir / "member")
         assert keys_of(member.start()) == []
-
-
-def test_a_restore_with_the_flag_suits_the_older_release(tmp_path: Path, old: Path) -> None:
-    with Member(Kind.ETCDPY, tmp_path) as member:
-        restore(member, member.data_dir, *POSTPONED)
-        member.sources = old
-        assert keys_of(member.start()) == [b"restored"]
 
 
 @pytest.mark.parametrize("level", ["0", str(LATEST + 1)])

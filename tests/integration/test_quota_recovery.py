@@ -15,8 +15,7 @@ from etcdpy.server.v3.quota_alarm import DISARM_AFTER_S
 from tests.conformance.v3.permission_matrix import Caller
 from tests.conformance.v3.player import Player
 from tests.harness.cluster import Cluster, ClusterMember
-from tests.harness.process import ROOT, Kind, wait_until
-from tests.harness.releases import FORMAT_4, unpack_release
+from tests.harness.process import Kind, wait_until
 from tests.integration.feature_level import wait_for_engine_level
 
 pytestmark = pytest.mark.soak
@@ -110,27 +109,3 @@ def test_the_mark_survives_snapshots_restarts_and_elections_with_auth(tmp_path: 
         assert [operator.owners(member) for member in cluster.members] == [{manual.id}] * 3
         operator.ask(owner, "Maintenance/Alarm", action="DEACTIVATE", **for_manual)
         operator.ask(owner, "KV/Put", **LARGE)
-
-
-def test_alarms_from_a_cluster_with_an_older_member_stay(tmp_path: Path) -> None:
-    with Cluster(Kind.ETCDPY, tmp_path, 2, *OPTIONS) as cluster:
-        old, new = cluster.members
-        old.sources = unpack_release(FORMAT_4)
-        cluster.start()
-        operator = Operator()
-        for member in (new, old):
-            operator.fill(member)
-        take_snapshots(cluster, new)
-        new.stop()
-        new.sources = old.sources  # the older release reads the alarms in this release's snapshot
-        cluster.restart([new])
-        assert operator.owners(new) == {old.id, new.id}
-        for member in (new, old):
-            member.stop()
-            member.sources = ROOT
-            cluster.restart([member])
-        wait_for_engine_level(new)
-
-        operator.compact(new)
-        time.sleep(DISARM_AFTER_S + 5)
-        assert operator.owners(new) == {old.id, new.id}

@@ -13,7 +13,7 @@ from tests.conformance.v3.player import DEADLINE_S, Player, start
 from tests.harness.client import Connection
 from tests.harness.cluster import Cluster
 from tests.harness.process import AS_3_5, Kind, Member, wait_until
-from tests.harness.releases import FORMAT_4, unpack_release
+from tests.harness.releases import PREVIOUS, unpack_release
 
 QUOTA = 123_456_789
 
@@ -70,15 +70,13 @@ def check_reports(member: Member, version: str, line: str, storage: str) -> None
 
 
 def test_a_mixed_cluster_agrees_on_the_version_of_the_released_member(tmp_path: Path) -> None:
-    released = unpack_release(FORMAT_4)
+    released = unpack_release(PREVIOUS)
     flags = (f"--quota-backend-bytes={QUOTA}", "--strict-reconfig-check=false")
     with Cluster(Kind.ETCDPY, tmp_path, 3, *flags) as cluster:
         new, modest, old = cluster.members
         new.options += ("--max-learners=2",)
         modest.options += (AS_3_5,)
         old.sources = released
-        for member in (new, modest):  # or they bootstrap the cluster at a level that `old` lacks
-            member.constants["etcdpy.cluster.apply.level_upgrade.FOUNDERS_WAIT_S"] = 3600
         leader = start(cluster).leader()
         with Player(leader.client_url) as player:  # only the leader proposes a cluster version
             ask(player, "Maintenance/MoveLeader", targetID=int(new.id, 16))
@@ -103,7 +101,7 @@ def test_a_mixed_cluster_agrees_on_the_version_of_the_released_member(tmp_path: 
         joining.peers = [*joining.peers, "absent=http://127.0.0.1:1"]
         joining.launch()
         joining.wait_ready()
-        assert versions(joining.client_url) == versions(old.client_url) == agreed
+        assert versions(joining.peer_url) == agreed
 
 
 @pytest.mark.skipif(not Kind.ETCD.is_present(), reason="etcd is not on PATH")

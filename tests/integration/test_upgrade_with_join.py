@@ -5,34 +5,28 @@ from pathlib import Path
 
 import pytest
 
-from etcdpy.base.levels import LATEST, PEER_PROOFS, SELF_HEALING
+from etcdpy.base.levels import LATEST
 from tests.harness.cluster import ClusterMember
 from tests.harness.healing import DEADLINE_S, HealingCluster, make_leader, wipe
 from tests.harness.process import ROOT, wait_until
-from tests.harness.releases import FORMAT_7, FORMAT_8, unpack_release
+from tests.harness.releases import PREVIOUS, PREVIOUS_LEVEL, unpack_release
 from tests.integration.campaign import Clients, Round
-from tests.integration.upgrades import PLAN, formats, has_enough_history, restart_with
+from tests.integration.upgrades import PLAN, await_format, formats, has_enough_history, restart_with
 
 pytestmark = pytest.mark.timeout(400)
 
 
-@pytest.mark.parametrize(
-    ("release", "level"),
-    [(FORMAT_8, PEER_PROOFS), pytest.param(FORMAT_7, SELF_HEALING, marks=pytest.mark.soak)],
-)
-def test_both_releases_repair_each_other_during_a_rolling_upgrade(
-    tmp_path: Path, release: str, level: int
-) -> None:
+def test_both_releases_repair_each_other_during_a_rolling_upgrade(tmp_path: Path) -> None:
     token = tmp_path / "token"
     token.write_text("0123456789abcdef" * 4)
     options = (f"--join-token-file={token}", f"--snapshot-count={PLAN.snapshot_count}")
     with Clients() as clients, HealingCluster(tmp_path, 3, *options, size=3) as cluster:
         first, second, last = cluster.members
         for member in cluster.members:
-            member.sources = unpack_release(release)
+            member.sources = unpack_release(PREVIOUS)
         cluster.restart()
         cluster.identify()
-        wait_for_format(cluster, level)
+        await_format(cluster, PREVIOUS_LEVEL)
         clients.record.rejections = {403, 503}  # from a member under repair
         load = Round(cluster, PLAN, clients)
         load.begin()
@@ -41,17 +35,13 @@ def test_both_releases_repair_each_other_during_a_rolling_upgrade(
         repair(cluster, first, leader=last)  # by the old release
         restart_with(ROOT, second)
         repair(cluster, last, leader=first)  # of the old release
-        assert formats(cluster) == {level}
+        assert formats(cluster) == {PREVIOUS_LEVEL}
 
         restart_with(ROOT, last)
-        wait_for_format(cluster, LATEST)
+        await_format(cluster, LATEST)
         repair(cluster, second, leader=last)
         wait_until(partial(has_enough_history, clients), DEADLINE_S, "both APIs make progress")
         load.end()  # checks that no acknowledged write is lost
-
-
-def wait_for_format(cluster: HealingCluster, version: int) -> None:
-    wait_until(lambda: formats(cluster) == {version}, DEADLINE_S, f"format {version}")
 
 
 def repair(cluster: HealingCluster, member: ClusterMember, *, leader: ClusterMember) -> None:

@@ -1,4 +1,4 @@
-"""An upgrade from 0.3.0 loses nothing, and members of both releases keep equal v2 stores."""
+"""An upgrade from the previous release loses nothing, and members of both keep equal v2 stores."""
 
 import json
 import re
@@ -13,28 +13,35 @@ from pathlib import Path
 import pytest
 
 from etcdpy import Client
-from etcdpy.base.levels import LATEST, PEER_PROOFS
+from etcdpy.base.levels import LATEST
 from etcdpy.server.healing.change_checksums import WINDOW_ENTRIES
 from etcdpy.server.healing.divergence import Sample
 from tests.harness.cluster import Cluster, ClusterMember
 from tests.harness.healing import DEADLINE_S, make_leader
 from tests.harness.process import ROOT, Kind, wait_until
-from tests.harness.releases import FORMAT_8, unpack_release
+from tests.harness.releases import PREVIOUS, PREVIOUS_LEVEL, unpack_release
 from tests.integration import sampled_member
 from tests.integration.campaign import Clients, Round
-from tests.integration.upgrades import PLAN, catch_up, formats, has_enough_history, restart_with
+from tests.integration.upgrades import (
+    PLAN,
+    await_format,
+    catch_up,
+    formats,
+    has_enough_history,
+    restart_with,
+)
 from tests.server.healing.states import set_v2
 
-pytestmark = [pytest.mark.soak, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
 #: A member that misses a window needs a snapshot.
 OPTIONS = ("--snapshot-count=200", "--experimental-snapshot-catchup-entries=100")
 TTL_S = 4
 OUTAGE_S = TTL_S + 1
 RENEWED = [f"/v2/keys/renewed/{number}" for number in range(4)]
-#: Together, they exceed the 32 MiB of large values that the history keeps from level 9 on.
+#: Together, they exceed the 32 MiB of large values that the history keeps.
 LARGE_BYTES, LARGE_COUNT = 400_000, 90
-#: Long enough for an election on a busy machine, which below level 9 counts against a v2 key.
+#: Long enough for an election on a busy machine.
 HELD_S = 15
 HELD = "/v2/keys/held"
 
@@ -43,9 +50,9 @@ def test_a_rolling_upgrade_loses_no_write_event_lease_or_renewed_key(tmp_path: P
     options = f"--snapshot-count={PLAN.snapshot_count}"
     with Clients() as clients, Cluster(Kind.ETCDPY, tmp_path, 3, options) as cluster:
         for member in cluster.members:
-            member.sources = unpack_release(FORMAT_8)
+            member.sources = unpack_release(PREVIOUS)
         cluster.start()
-        wait_until(lambda: formats(cluster) == {PEER_PROOFS}, DEADLINE_S, "level 8")
+        await_format(cluster, PREVIOUS_LEVEL)
         load = Round(cluster, PLAN, clients)
         load.begin()
         with holding(cluster):
@@ -53,7 +60,7 @@ def test_a_rolling_upgrade_loses_no_write_event_lease_or_renewed_key(tmp_path: P
             for member in cluster.members:
                 make_leader(cluster, member)  # so that each restart moves the leases
                 restart_with(ROOT, member)
-            wait_until(lambda: formats(cluster) == {LATEST}, DEADLINE_S, "the latest level")
+            await_format(cluster, LATEST)
         load.end()  # checks the writes and the watch events of both APIs
 
 
@@ -85,14 +92,14 @@ def holding(cluster: Cluster) -> Iterator[None]:
 
 
 def test_a_mixed_cluster_has_equal_checksums_is_rolled_back_and_upgraded(tmp_path: Path) -> None:
-    previous = unpack_release(FORMAT_8)
+    previous = unpack_release(PREVIOUS)
     with Cluster(Kind.ETCDPY, tmp_path, 3, *OPTIONS) as cluster:
         old, new, other = cluster.members
         old.sources = previous
         for member in cluster.members:
             log_samples(member)
         cluster.start()
-        wait_until(lambda: formats(cluster) == {PEER_PROOFS}, DEADLINE_S, "level 8")
+        await_format(cluster, PREVIOUS_LEVEL)
         with renewing(cluster):
             for leader, lagging in ((new, old), (old, new)):
                 make_leader(cluster, leader)
@@ -104,11 +111,11 @@ def test_a_mixed_cluster_has_equal_checksums_is_rolled_back_and_upgraded(tmp_pat
 
             restart_with(previous, new)  # from its own snapshot and log
             compare_window(cluster, has_outage=False)
-            assert formats(cluster) == {PEER_PROOFS}
+            assert formats(cluster) == {PREVIOUS_LEVEL}
 
             restart_with(ROOT, new, old)
-            wait_until(lambda: formats(cluster) == {LATEST}, DEADLINE_S, "the latest level")
-            restart_with(ROOT, other)  # replays the step to the new level
+            await_format(cluster, LATEST)
+            restart_with(ROOT, other)  # replays its log from the mixed cluster
             compare_window(cluster, has_outage=True)
             check_renewed_keys_outlast_an_outage(cluster)
 

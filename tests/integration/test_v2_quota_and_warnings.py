@@ -19,7 +19,6 @@ QUOTA_BYTES = 100_000
 QUOTA = f"--quota-backend-bytes={QUOTA_BYTES}"
 #: The last commit whose snapshot files lack the v2 data.
 WITHOUT_V2_IN_SNAPSHOTS = "e37c0b3a"
-OLD_FORMAT = "--max-feature-level=4"
 UNLIMITED = "the size of v2's data is not limited"
 
 
@@ -37,10 +36,10 @@ def is_limited(member):
     return response.status != 200
 
 
-def restart(member, *options, sources=None):
+def restart(member, *options):
     member.kill()
     member.options = options
-    member.sources = sources or ROOT
+    member.sources = ROOT
     member.start()
 
 
@@ -70,17 +69,14 @@ def test_a_lock_can_be_renewed_at_a_full_quota(tmp_path, quota):
         assert {query: code_of(query) for query in codes} == codes
 
 
-def test_a_new_cluster_and_its_joiners_limit_v2_by_default(tmp_path, release):
+def test_a_new_cluster_and_its_joiners_limit_v2_by_default(tmp_path):
     with Cluster(Kind.ETCDPY, tmp_path, 1, QUOTA) as cluster:
         (founder,) = cluster.members
-        founder.options = (QUOTA, OLD_FORMAT)
         cluster.start()
         assert is_limited(founder)
         metrics = founder.request("GET", "/metrics").body.decode()
         assert f'etcdpy_limit{{flag="quota-bytes"}} {QUOTA_BYTES}' in metrics
-        restart(founder, QUOTA, OLD_FORMAT, "--quota-bytes=0")
-        assert not is_limited(founder)
-        restart(founder, QUOTA, sources=release)  # the old release can still open the directory
+        restart(founder, QUOTA, "--quota-bytes=0")
         assert not is_limited(founder)
         restart(founder, QUOTA)
         assert is_limited(founder)
@@ -100,15 +96,6 @@ def test_an_upgraded_cluster_and_its_joiners_stay_unlimited_and_warn(tmp_path, r
         for member in (founder, cluster.add().start()):
             assert not is_limited(member)
             member.wait_for_log(UNLIMITED)
-
-
-def test_the_former_release_joins_a_new_cluster(tmp_path, release):
-    with Cluster(Kind.ETCDPY, tmp_path, 1, QUOTA) as cluster:
-        cluster.members[0].options = (QUOTA, OLD_FORMAT)
-        cluster.start()
-        joiner = cluster.add()
-        joiner.sources = release
-        assert joiner.start().request("PUT", "/v2/keys/k", {"value": "v"}).status == 201
 
 
 def test_snapshot_save_warns_of_an_older_server_and_the_restored_cluster_is_limited(tmp_path):

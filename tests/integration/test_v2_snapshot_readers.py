@@ -1,4 +1,4 @@
-"""Every tool reads the v2 rows of format 9, and exchanges its files with 0.3.0."""
+"""Every tool reads the v2 rows of format 9, and exchanges its files with the previous release."""
 
 import shutil
 from contextlib import closing
@@ -7,8 +7,9 @@ from typing import NamedTuple
 
 import pytest
 
+from etcdpy import Client
 from etcdpy.base.go.durations import NS_PER_S
-from etcdpy.base.levels import LATEST, PEER_PROOFS
+from etcdpy.base.levels import LATEST
 from etcdpy.store.directory.datadir import DataDir
 from etcdpy.store.disk.files import OsFiles
 from etcdpy.store.snapshots.reader import SnapshotReader
@@ -22,24 +23,24 @@ from tests.harness import clock
 from tests.harness.healing import DEADLINE_S, HealingCluster, save_snapshot, write_keys
 from tests.harness.metrics import raft_metric
 from tests.harness.process import ROOT, Kind, Member, wait_until
-from tests.harness.releases import FORMAT_8, unpack_release
+from tests.harness.releases import FORMAT_8, PREVIOUS, PREVIOUS_LEVEL, unpack_release
 from tests.harness.restore_commands import etcdpy
 from tests.harness.shipping import wait_for_checkpoints
 from tests.server.healing.recover_command import recover
 
-pytestmark = pytest.mark.soak
+pytestmark = pytest.mark.slow
 
 TTL_S = 120
 LARGE_BYTES = 400_000
 
 
 class Source(NamedTuple):
-    """A stopped member's files, and its v2 keys."""
+    """A stopped member's files, and its keys."""
 
     data_dir: Path
     backup: Path
     snapshot_file: Path
-    keys: dict[str, str]
+    contents: Contents
 
 
 def make_source(directory: Path, sources: Path) -> Source:
@@ -53,6 +54,9 @@ def make_source(directory: Path, sources: Path) -> Source:
                 connection.request("PUT", f"/v2/keys/many/{number}", {"value": f"<{number}>"})
             for number in range(LARGE_BYTES_MAX // LARGE_BYTES // 2 + 2):  # the old value counts
                 connection.request("PUT", "/v2/keys/large", {"value": f"{number:x>{LARGE_BYTES}}"})
+        with Client(member.client_url, timeout=DEADLINE_S) as client:
+            client.put("small", "v3")
+            client.put("large", "x" * LARGE_BYTES)
         renew(member)
         member.stop()
         member.options = (f"--backup-url={backup}", "--snapshot-count=1", "--max-snapshots=1")
@@ -60,9 +64,9 @@ def make_source(directory: Path, sources: Path) -> Source:
         member.request("PUT", "/v2/keys/last", {"value": "in the log"})
         wait_for_checkpoints([member], DEADLINE_S)
         save_snapshot(member, saved)
-        keys = dict(Contents.read(member).v2)
+        contents = Contents.read(member)
         member.stop()
-    return Source(member.data_dir, backup, saved, keys)
+    return Source(member.data_dir, backup, saved, contents)
 
 
 def renew(member: Member) -> None:
@@ -93,7 +97,9 @@ def restore(member: Member, sources: Path, *words: object) -> None:
 def check_restored(member: Member, source: Source) -> None:
     """Check all keys, and that the time since the backup counts against the renewed one."""
     copy = shutil.copytree(member.data_dir, member.directory / "copy")
-    assert Contents.read(member.start()).v2 == source.keys
+    found = Contents.read(member.start())
+    assert found.revision >= source.contents.revision  # `etcdpy restore` raises it
+    assert found._replace(revision=source.contents.revision) == source.contents
     member.kill()
     member.data_dir, member.clock = copy, member.directory / "clock"
     clock.write_offset(member.clock, TTL_S)
@@ -102,6 +108,7 @@ def check_restored(member: Member, source: Source) -> None:
     wait_until(is_gone, GRACE_NS_MAX / NS_PER_S / 2, "the renewed key expires")
 
 
+@pytest.mark.soak
 def test_the_source_has_all_that_format_9_adds(source: Source) -> None:
     with closing(DataDir.open(OsFiles(), str(source.data_dir))) as data_dir:
         path = max(source.data_dir.glob("member/snapshots/*.snapshot"))
@@ -116,16 +123,18 @@ def test_the_source_has_all_that_format_9_adds(source: Source) -> None:
     assert len(tree.history.whole_events()) < len(tree.history)
 
 
+@pytest.mark.soak
 def test_verify_accepts_all_files(source: Source) -> None:
     for path in (source.data_dir, source.backup, source.snapshot_file):
         result = verify(path)
         assert result.code == 0, result.err
 
 
+@pytest.mark.soak
 def test_salvage_keeps_the_nodes_before_a_damaged_block(source: Source, tmp_path: Path) -> None:
     directory = shutil.copytree(source.data_dir, tmp_path / "data")
     whole = salvage(directory, tmp_path / "whole.db")
-    assert (whole.code, Contents.of_file(whole.path).v2) == (0, source.keys), whole.text
+    assert (whole.code, Contents.of_file(whole.path).v2) == (0, source.contents.v2), whole.text
 
     for path in directory.rglob("*.snapshot"):
         flip(path, path.read_bytes().rindex(b"xxxx"))  # an event
@@ -136,29 +145,32 @@ def test_salvage_keeps_the_nodes_before_a_damaged_block(source: Source, tmp_path
     assert (found["/a/renewed"], found["/many/0"]) == ("held", "<0>")
 
 
-@pytest.mark.parametrize("level", [PEER_PROOFS, LATEST])
-def test_a_continuous_backup_is_restored(source: Source, tmp_path: Path, level: int) -> None:
+@pytest.mark.parametrize("is_rollback", [False, True])
+def test_a_continuous_backup_is_restored(source: Source, tmp_path: Path, is_rollback: bool) -> None:
+    level = PREVIOUS_LEVEL if is_rollback else LATEST
     with Member(Kind.ETCDPY, tmp_path) as member:
         restore(member, ROOT, "restore", source.backup, f"--max-feature-level={level}")
-        member.sources = ROOT if level == LATEST else unpack_release(FORMAT_8)
+        member.sources = unpack_release(PREVIOUS) if is_rollback else ROOT
         check_restored(member, source)
 
 
-def test_0_3_0_restores_a_snapshot_file(source: Source, tmp_path: Path) -> None:
+def test_the_previous_release_restores_a_snapshot_file(source: Source, tmp_path: Path) -> None:
     with Member(Kind.ETCDPY, tmp_path) as member:
-        member.sources = unpack_release(FORMAT_8)
+        member.sources = unpack_release(PREVIOUS)
         restore(member, member.sources, "snapshot", "restore", source.snapshot_file)
         check_restored(member, source)
 
 
-def test_the_files_of_0_3_0_are_restored(tmp_path: Path) -> None:
-    source = make_source(tmp_path / "source", unpack_release(FORMAT_8))
+@pytest.mark.parametrize("release", [PREVIOUS, pytest.param(FORMAT_8, marks=pytest.mark.soak)])
+def test_the_backups_of_an_earlier_release_are_restored(tmp_path: Path, release: str) -> None:
+    source = make_source(tmp_path / "source", unpack_release(release))
     for words in (("restore", source.backup), ("snapshot", "restore", source.snapshot_file)):
         with Member(Kind.ETCDPY, tmp_path / words[0]) as member:
             restore(member, ROOT, *words)
             check_restored(member, source)
 
 
+@pytest.mark.soak
 def test_recover_keeps_a_renewed_key(tmp_path: Path) -> None:
     with HealingCluster(tmp_path, 3, "--snapshot-count=8") as cluster:
         survivor, *others = cluster.start().members

@@ -14,7 +14,7 @@ from tests.integration.nemesis import INSTALLED
 
 DEADLINE_S = 30.0
 OPTIONS = (*FAST, "--snapshot-count", str(SNAPSHOT_COUNT))
-#: The log tail that a current leader retains for lagging members. The old release retains 5000.
+#: The log tail that a leader retains for lagging members.
 SHORT_TAIL = ("--experimental-snapshot-catchup-entries", "5")
 PLAN = Plan("upgrade", 3, OPTIONS, SNAPSHOT_COUNT, sessions=2, strikes=())
 
@@ -67,3 +67,7 @@ def catch_up(member: ClusterMember, sources: Path) -> None:
     """Start a lagging member with the release in `sources`, so that it is sent a snapshot."""
     restart_with(sources, member)
     wait_for_logs(INSTALLED, [member])
+
+
+def await_format(cluster: Cluster, version: int) -> None:
+    wait_until(lambda: formats(cluster) == {version}, DEADLINE_S, f"format {version}")

@@ -107,6 +107,7 @@ _NAMED_STAGES = (
             "tests/integration/test_migration.py",
             "tests/integration/test_upgrade.py",
             "tests/integration/test_upgrade_with_join.py",
+            "tests/integration/test_upgrade_with_v2_load.py",
             marker="",  # the quick cases too, so that this part covers every format
         ),
         _soak(

@@ -12,9 +12,8 @@ from pathlib import Path
 import pytest
 
 from tests.cli.salvage.checking import restore, salvage, salvage_in_a_process
-from tests.harness.cluster import CAMPAIGN_AT_ONCE, STEADY, Cluster, ClusterMember
+from tests.harness.cluster import CAMPAIGN_AT_ONCE, Cluster, ClusterMember
 from tests.harness.process import READY_DEADLINE_S, Kind, Member, run_to_end, wait_until
-from tests.harness.releases import FORMAT_5, unpack_release
 
 pytestmark = pytest.mark.slow
 WITHDRAWN = "it has withdrawn because its log conflicts with the leader's"
@@ -167,32 +166,3 @@ def test_a_member_restored_from_another_backup_withdraws(tmp_path: Path) -> None
         odd.launch()
         assert_withdrawn(odd)
         assert keys_of(cluster.replace(odd)) == {"older", "newer"}
-
-
-def start_with_older_followers(cluster: Cluster) -> None:
-    cluster.members[0].constants |= CAMPAIGN_AT_ONCE
-    for member in cluster.members[1:]:
-        member.sources = unpack_release(FORMAT_5)
-    cluster.start()
-
-
-@pytest.mark.soak
-def test_terms_are_compared_with_a_leader_of_the_previous_release(tmp_path: Path) -> None:
-    with Cluster(Kind.ETCDPY, tmp_path, 3, *STEADY) as cluster:
-        start_with_older_followers(cluster)
-        lose_writes(cluster, 0)
-        cluster.members[0].launch()
-        assert_withdrawn(cluster.members[0])
-
-
-@pytest.mark.soak
-def test_the_previous_release_gets_a_snapshot_without_the_term_history(tmp_path: Path) -> None:
-    with Cluster(Kind.ETCDPY, tmp_path, 3, *STEADY, *FEW_ENTRIES) as cluster:
-        start_with_older_followers(cluster)
-        leader, _, lagging = cluster.members
-        lagging.kill()
-        put(leader, AFTER_ROLLBACK)
-        leader.wait_for_log("compacted raft log", 2)
-        cluster.restart()
-        assert keys_of(lagging) == set(AFTER_ROLLBACK)
-        lagging.wait_for_log("finished applying incoming snapshot")

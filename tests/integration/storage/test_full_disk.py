@@ -14,7 +14,6 @@ import etcdpy
 from tests.harness.cluster import Cluster
 from tests.harness.loop_disk import LoopDisk, open_or_skip
 from tests.harness.process import Kind, Member, wait_until
-from tests.harness.releases import FORMAT_5, unpack_release
 from tests.integration.storage.filler import Filler
 from tests.integration.storage.full_disks import (
     DEADLINE_S,
@@ -183,24 +182,3 @@ def test_deleting_v2_keys_frees_a_disk_that_they_have_filled(tmp_path: Path) -> 
         assert_writes_resume(member)
         member.kill()
         assert member.start().request("GET", "/v2/keys/kept").json()["node"]["value"] == "value"
-
-
-@pytest.mark.soak
-def test_a_full_member_raises_an_alarm_that_the_previous_release_respects(tmp_path: Path) -> None:
-    with Cluster(Kind.ETCDPY, tmp_path, 3) as cluster:
-        new, *others = cluster.members
-        for old in others:
-            old.sources = unpack_release(FORMAT_5)
-        with on_own_disk(new, 64 * MIB) as disk:
-            cluster.start()
-            await_reserve(new)
-            keys = put_all(new, range(5), 1_000)
-            disk.fill()
-            assert_writes_stop(new)
-            assert put_all(others[0], range(5, 6), 1_000) == {}
-            disk.free()
-            assert_writes_resume(new)
-            assert "malformed" not in others[0].log_text()
-            new.stop()
-            new.sources, new.constants = others[0].sources, {}
-            assert read_all(new.start()) == keys

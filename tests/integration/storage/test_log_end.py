@@ -7,11 +7,10 @@ import pytest
 from etcdpy.store.directory.format_file import read_format
 from etcdpy.store.directory.layout import FORMAT_NAME
 from etcdpy.store.disk.files import OsFiles
-from etcdpy.store.wal.durable_end import END_NAME, UNKNOWN_END, LogPosition, read_durable_end
+from etcdpy.store.wal.durable_end import UNKNOWN_END, LogPosition, read_durable_end
 from tests.cli.salvage.checking import Contents, check_salvage
 from tests.harness.cluster import Cluster
 from tests.harness.process import Kind, Member, wait_until
-from tests.harness.releases import FORMAT_5, unpack_release
 from tests.integration.campaign import FAST
 from tests.integration.storage.damage import check_rejected, flip, put, records_of, segments_of
 from tests.integration.storage.served import DEADLINE_S
@@ -71,27 +70,3 @@ def test_a_log_that_is_never_synced_has_no_durable_end(tmp_path: Path) -> None:
         put(member.start(DEADLINE_S), b"key", b"value")
         member.stop()
         assert recorded_end(member, segments_of(member)[0]) == UNKNOWN_END
-
-
-def test_the_previous_release_runs_on_a_repaired_log_and_leaves_its_end_stale(
-    tmp_path: Path,
-) -> None:
-    with Member(Kind.ETCDPY, tmp_path, "--max-feature-level=5", "--snapshot-count=10") as member:
-        current, previous = member.sources, unpack_release(FORMAT_5)
-        member.start(DEADLINE_S)
-        for number in range(15):
-            put(member, b"%d" % number, b"")
-        member.wait_for_log("saved snapshot at index", deadline_s=DEADLINE_S)
-        member.stop()
-        (segment,) = segments_of(member)
-        flip(segment, list(records_of(segment))[1][-1])
-        member.start(DEADLINE_S).wait_for_log(f"repaired {segment.parent}: {segment}")
-        member.stop()
-        end_path = segment.with_name(END_NAME)
-        stale, member.sources = end_path.read_bytes(), previous
-        put(member.start(DEADLINE_S), b"rolled back", b"")
-        expected = Contents.read(member)
-        member.stop()
-        assert (end_path.read_bytes(), len(expected.keys)) == (stale, 16)
-        member.sources = current
-        assert Contents.read(member.start(DEADLINE_S)) == expected

@@ -19,7 +19,7 @@ from tests.harness.blocking_client import BlockingClient
 from tests.harness.cluster import Cluster
 from tests.harness.metrics import metrics
 from tests.harness.process import Kind, Member, run_to_end, wait_until
-from tests.harness.releases import FORMAT_5, unpack_release
+from tests.harness.releases import PREVIOUS, PREVIOUS_LEVEL, unpack_release
 from tests.integration.campaign import FAST, TRACEBACK
 from tests.integration.nemesis import INSTALLED
 from tests.integration.storage.campaign import storage_options
@@ -145,14 +145,14 @@ def test_an_index_is_rebuilt(original: Original, member: Member, damage: Damage)
 
 
 def test_the_previous_release_reads_a_rebuilt_index(tmp_path: Path) -> None:
-    with Member(Kind.ETCDPY, tmp_path, *OPTIONS, "--max-feature-level=5") as member:
+    with Member(Kind.ETCDPY, tmp_path, *OPTIONS, f"--max-feature-level={PREVIOUS_LEVEL}") as member:
         write_history(member.start(DEADLINE_S), random.Random(1), 2 * SNAPSHOT_COUNT + 20)
         member.wait_for_log(SAVED, 2, DEADLINE_S)
         served = Served.read(member)
         member.stop()
         version_files(member)[0].with_suffix(".index").unlink()
         member.start(DEADLINE_S).stop()
-        member.sources = unpack_release(FORMAT_5)
+        member.sources = unpack_release(PREVIOUS)
         served.check_all(member.start(DEADLINE_S))
         assert "did not use snapshot" not in member.log_text()
 

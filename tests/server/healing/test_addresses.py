@@ -11,7 +11,6 @@ from tests.harness.healing import DEADLINE_S, KEYS, HealingCluster, keys_of, wip
 from tests.harness.metrics import metrics
 from tests.harness.ports import free_port
 from tests.harness.process import Kind, ServerError, wait_until
-from tests.harness.releases import FORMAT_5, FORMAT_6, unpack_release
 from tests.server.healing.recover_command import recover
 
 INTERVAL_MS = "etcdpy.server.healing.mover.INTERVAL_MS"
@@ -172,21 +171,6 @@ def test_without_the_flag_members_reconnect_and_send_snapshots_but_register_noth
         c.wait_for_log("etcdctl member update")
         assert metrics(c.client_url)["etcdpy_repair_actions_withheld_total", "move"] == 1
         assert registered(cluster) == before
-
-
-@pytest.mark.soak
-@pytest.mark.parametrize("release", [FORMAT_5, FORMAT_6])
-def test_a_move_waits_for_an_older_release_and_says_why(cluster, release):
-    a, _, old = cluster.members
-    old.sources, old.constants = unpack_release(release), {}
-    old.options = tuple(set(old.options) - {"--auto-repair"})
-    cluster.restart()
-    write_keys(a)
-    move(cluster, {a: free_port()})
-    cluster.restart()
-    a.wait_for_log("that needs feature level 7")
-    assert keys_of(a) == keys_of(old) == KEYS
-    assert "rejected" not in old.log_text()
 
 
 @pytest.mark.soak

@@ -11,7 +11,8 @@ from tests.harness.forged_log import forge_log_value
 from tests.harness.healing import DEADLINE_S, KEYS, HealingCluster, keys_of, write_keys
 from tests.harness.metrics import metrics
 from tests.harness.process import ROOT, wait_until
-from tests.harness.releases import FORMAT_5, FORMAT_6, unpack_release
+from tests.harness.releases import PREVIOUS, unpack_release
+from tests.integration.upgrades import await_format
 from tests.server.healing.states import (
     FEW_ENTRIES,
     assert_equal_states,
@@ -208,13 +209,10 @@ def test_the_alarm_is_raised_if_no_state_is_known_to_be_right(tmp_path, count):
         assert_equal_states(cluster)
 
 
-@pytest.mark.soak
 def test_an_upgrade_with_authentication_and_failed_writes_causes_no_report(tmp_path):
     with make_cluster(tmp_path, "--snapshot-count=40") as cluster:
-        settings = [(member.options, member.constants) for member in cluster.members]
-        for member, release in zip(cluster.members, (FORMAT_5, FORMAT_6), strict=False):
-            member.sources, member.constants = unpack_release(release), {}
-            member.options = cluster.options
+        for member in cluster.members[:2]:
+            member.sources = unpack_release(PREVIOUS)
         cluster.restart()
         write_keys(cluster.members[0])
         with Client(cluster.client_urls, timeout=DEADLINE_S) as client:
@@ -236,15 +234,12 @@ def test_an_upgrade_with_authentication_and_failed_writes_causes_no_report(tmp_p
                     swap(cluster, "/missing")
                 root.delete_prefix("key1")
 
-        for member, (options, constants) in zip(cluster.members, settings, strict=True):
+        for member in cluster.members:
             write(member)
             member.stop()
-            member.sources, member.options, member.constants = ROOT, options, constants
+            member.sources = ROOT
             cluster.restart()
-        upgrades = [f"from {level} to {LATEST}\n" for level in (5, 6)]  # a quick upgrade skips 6
-        wait_until(
-            lambda: any(is_logged(cluster, one) for one in upgrades), DEADLINE_S, "the upgrade"
-        )
+        await_format(cluster, LATEST)
         for member in cluster.members:
             write(member)
         with Client(cluster.client_urls, user="root", password="secret") as client:

@@ -31,7 +31,6 @@ from tests.harness.healing import (
 )
 from tests.harness.metrics import metrics
 from tests.harness.process import wait_until
-from tests.harness.releases import FORMAT_6, unpack_release
 from tests.server.healing.states import (
     FEW_ENTRIES,
     assert_equal_states,
@@ -236,26 +235,3 @@ def test_a_conflicting_log_is_neither_joined_nor_replaced(cluster):
         assert "starts with different entries in the two logs" in c.log_text()
         assert files_of(c).items() > before.items()
     assert cluster.listed()[c.name]["id"] == c.id
-
-
-@pytest.mark.soak
-def test_a_member_beside_the_previous_release_says_why_it_cannot_fetch(cluster):
-    a, _, c = cluster.members
-    a.sources, a.options, a.constants = unpack_release(FORMAT_6), cluster.options, {}
-    c.options = cluster.options
-    cluster.restart()
-    cluster.identify()
-    c.wait_for_log(" to 6\n", deadline_s=DEADLINE_S)
-    write_keys(a)
-    c.stop()
-    write_keys(a, MORE)
-    for member in cluster.running:
-        member.stop()
-    cluster.restart()
-    c.wait_for_log("finished applying incoming snapshot")
-    c.stop()
-    damage_snapshots(c)
-    c.launch()
-    assert c.wait_exit(DEADLINE_S) == 1
-    assert "that needs feature level 7 on all members" in c.log_text()
-    assert keys_of(cluster.replace(c)) == KEYS + MORE

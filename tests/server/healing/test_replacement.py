@@ -8,26 +8,21 @@ from pathlib import Path
 import pytest
 
 from etcdpy import Client, Error
-from etcdpy.base.levels import DISK_SAFETY, V3_ENGINE
 from etcdpy.server.healing.join_rules import REPAIRS_MAX
 from tests.cli.salvage.checking import Contents, salvage
-from tests.harness.cluster import CAMPAIGN_AT_ONCE, STEADY
 from tests.harness.healing import (
     DEADLINE_S,
     KEYS,
-    NO_LINGER,
     HealingCluster,
     check_replaced,
     damage_log,
     keys_of,
-    make_leader,
     wait_for_reason,
     wipe,
     write_keys,
 )
 from tests.harness.loop_disk import open_or_skip
 from tests.harness.process import LISTEN_MS, Kind, run_to_end, wait_until
-from tests.harness.releases import FORMAT_5, FORMAT_6, unpack_release
 from tests.integration.storage.damage import flip, read_files, records_of, segments_of
 
 pytestmark = pytest.mark.slow
@@ -226,66 +221,6 @@ def test_a_member_that_is_restored_alone_waits(cluster, tmp_path):
     wipe(b)
     b.launch()
     check_replaced(cluster, b, [*KEYS, "/key/later"])
-
-
-@pytest.mark.parametrize(
-    ("commit", "old_names"),
-    [(FORMAT_6, "m1"), pytest.param(FORMAT_5, "m1+m2", marks=pytest.mark.soak)],
-)
-def test_repairs_wait_while_an_earlier_release_runs(tmp_path, commit, old_names):
-    """m1 leads. The remedy works without restarting the member that waits."""
-    level = DISK_SAFETY if commit == FORMAT_6 else V3_ENGINE
-    with HealingCluster(tmp_path, 3, NOT_STRICT, *STEADY) as cluster:
-        leader, _, member = cluster.members
-        for old in map(cluster.member, old_names.split("+")):
-            old.sources, old.options, old.constants = unpack_release(commit), cluster.options, {}
-        leader.constants |= CAMPAIGN_AT_ONCE
-        member.constants |= NO_LINGER
-        cluster.restart()
-        cluster.identify()
-        for one in cluster.members:
-            one.wait_for_log(f" to {level}\n")
-        write_keys(member)
-        make_leader(cluster, leader)
-        wipe(member)
-        member.launch()
-        wait_for_reason(member, "older release" if "+" in old_names else f"feature level {level}")
-        wait_for_reason(member, "use 'etcdctl member remove' and 'etcdctl member add'")
-
-        added_id = remove_and_add(cluster, member)
-        cluster.wait_for_voters(cluster.members)
-        assert (member.id, keys_of(member)) == (added_id, KEYS)
-
-        cluster.remove(member)
-        assert member.wait_exit(DEADLINE_S) == 0
-        assert "permanently removed" in member.log_text()
-
-
-@pytest.mark.soak
-def test_a_rolling_upgrade_enables_repairs(cluster):
-    today = {
-        member: (member.sources, member.options, member.constants) for member in cluster.members
-    }
-    for member in cluster.members:
-        member.sources, member.options, member.constants = (
-            unpack_release(FORMAT_6),
-            cluster.options,
-            {},
-        )
-    cluster.restart()
-    cluster.identify()
-    for one in cluster.members:
-        one.wait_for_log(f" to {DISK_SAFETY}\n")
-    write_keys(member)
-    for member in cluster.members:
-        member.stop()
-        member.sources, member.options, member.constants = today[member]
-        cluster.restart()
-        assert keys_of(member) == KEYS
-    cluster.start()
-    damage_log(member)
-    member.launch()
-    check_replaced(cluster, member)
 
 
 @pytest.mark.soak

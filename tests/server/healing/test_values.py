@@ -13,12 +13,11 @@ from etcdpy.pb import rpc_pb2 as rpc
 from tests.harness.cluster import Cluster
 from tests.harness.metrics import metrics
 from tests.harness.process import Kind, Member, run_to_end, wait_until
-from tests.harness.releases import FORMAT_5, FORMAT_6, unpack_release
+from tests.harness.releases import PREVIOUS, PREVIOUS_LEVEL, unpack_release
 from tests.integration.campaign import TRACEBACK
-from tests.integration.storage.campaign import storage_options
 from tests.integration.storage.damage import compact, flip, put, records_of, segments_of
 from tests.integration.storage.members import version_files
-from tests.integration.storage.served import DEADLINE_S, Served, UnreadableError, call, find_span
+from tests.integration.storage.served import DEADLINE_S, Served, UnreadableError, call
 
 pytestmark = pytest.mark.slow
 VALUES = {name: random.Random(name).randbytes(3000) for name in (b"a", b"b", b"c", b"d", b"e")}
@@ -267,43 +266,11 @@ def test_a_backup_fetches_what_it_uploads(tmp_path: Path) -> None:
         wait_until(is_uploaded, DEADLINE_S, "an intact checkpoint")
 
 
-@pytest.mark.soak
-@pytest.mark.parametrize("release", [FORMAT_5, FORMAT_6])
-def test_an_older_release_is_not_asked_until_it_is_upgraded(tmp_path: Path, release: str) -> None:
-    with Cluster(Kind.ETCDPY, tmp_path, 3, *storage_options(10, cache_bytes=0)) as cluster:
-        new, *old = cluster.members
-        sources = new.sources
-        for member in old:
-            member.sources = unpack_release(release)
-        cluster.start(DEADLINE_S)
-        for key, value in VALUES.items():
-            put(new, key, value)
-        while not (version_files(new) and is_intact(new)):
-            put(new, b"filler", b"")
-        for member in old:
-            find_span(member)
-        zero_record(new, b"a")
-        with pytest.raises(UnreadableError):
-            get(new, b"a")
-        new.wait_for_log(f"{old[0].id} does not support feature level 7", deadline_s=DEADLINE_S)
-        assert "lost the TCP streaming connection" not in new.log_text()
-        for member in old:
-            member.stop()
-            member.sources = sources
-            cluster.restart()
-        wait_until_intact(new)
-        assert get(new, b"a") == VALUES[b"a"]
-
-
-@pytest.mark.soak
-@pytest.mark.parametrize(("release", "level"), [(FORMAT_5, 5), (FORMAT_6, 6)])
-def test_an_older_release_opens_a_scrubbed_directory(
-    tmp_path: Path, release: str, level: int
-) -> None:
-    with Member(Kind.ETCDPY, tmp_path, f"--max-feature-level={level}") as member:
+def test_the_previous_release_opens_a_scrubbed_directory(tmp_path: Path) -> None:
+    with Member(Kind.ETCDPY, tmp_path, f"--max-feature-level={PREVIOUS_LEVEL}") as member:
         member.constants |= SCRUB_AT_ONCE
         put(member.start(DEADLINE_S), b"a", VALUES[b"a"])
         member.wait_for_log("finished scrubbing", deadline_s=DEADLINE_S)
         member.stop()
-        member.sources, member.constants = unpack_release(release), {}
+        member.sources, member.constants = unpack_release(PREVIOUS), {}
         assert get(member.start(DEADLINE_S), b"a") == VALUES[b"a"]

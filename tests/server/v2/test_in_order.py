@@ -4,13 +4,13 @@ from concurrent.futures import ThreadPoolExecutor
 
 from tests.harness.cluster import Cluster
 from tests.harness.process import Kind
-from tests.harness.releases import FORMAT_9, unpack_release
+from tests.harness.releases import PREVIOUS, unpack_release
 
 
 def test_a_post_skips_the_names_that_are_taken(tmp_path):
     with Cluster(Kind.ETCDPY, tmp_path, 3) as cluster:
         old, *new = cluster.members
-        old.sources = unpack_release(FORMAT_9)
+        old.sources = unpack_release(PREVIOUS)
         cluster.start()
         count = 250
         first = new[0].request("PUT", "/v2/keys/queue", {"dir": "true"}).index + count + 1

@@ -18,7 +18,7 @@ from tests.cli.etcdctl.scripted import scripted
 from tests.harness.cluster import Cluster
 from tests.harness.healing import DEADLINE_S, KEYS, HealingCluster, keys_of
 from tests.harness.process import Kind, wait_until
-from tests.harness.releases import FORMAT_6, unpack_release
+from tests.harness.releases import PREVIOUS, PREVIOUS_VERSION, unpack_release
 from tests.harness.top import HOSTILE, make_report, serving
 
 
@@ -170,7 +170,7 @@ def test_resizing_needs_a_size_and_the_feature_level(settings, error):
 def test_the_status_shows_each_members_version_and_build_beside_an_older_release(tmp_path):
     with Cluster(Kind.ETCDPY, tmp_path, 2) as members:
         current, old = members.members
-        old.sources, old.constants = unpack_release(FORMAT_6), {}
+        old.sources = unpack_release(PREVIOUS)
         members.start()
 
         def reported(url):
@@ -190,9 +190,9 @@ def test_the_status_shows_each_members_version_and_build_beside_an_older_release
 
         own = [__version__, "compiled" if is_compiled() else "pure"]
         own_fields = (__version__, is_compiled())
-        expect(reported, {current.name: own_fields, old.name: ("0.2.0.dev3", None)})
-        expect(shown, {current.name: own, old.name: ["0.2.0.dev3", "unknown"]})
-        both = {__version__, "0.2.0.dev3"}
+        expect(reported, {current.name: own_fields, old.name: (PREVIOUS_VERSION, False)})
+        expect(shown, {current.name: own, old.name: [PREVIOUS_VERSION, "pure"]})
+        both = {__version__, PREVIOUS_VERSION}
         wait_until(lambda: versions_seen_by_the_old_member() == both, DEADLINE_S, "both versions")
         old.kill()
         expect(reported, {current.name: own_fields, old.name: (None, None)})

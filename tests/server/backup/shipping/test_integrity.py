@@ -12,7 +12,7 @@ from etcdpy.server.restore.continuous.restoring import RestoreGoal
 from tests.cli.verify.checking import verify
 from tests.harness.clock import write_offset
 from tests.harness.process import Kind, Launcher, Member, run_to_end, wait_until
-from tests.harness.releases import FORMAT_5, unpack_release
+from tests.harness.releases import FORMAT_5, PREVIOUS, unpack_release
 from tests.harness.shipping import key_flag
 from tests.server.backup.shipping.helpers import (
     DEADLINE_S,
@@ -194,12 +194,12 @@ def test_a_cluster_prunes_its_ancestor_but_not_another_cluster(
     assert names <= backup.names()
 
 
-@pytest.mark.soak
-def test_an_unencrypted_backup_of_the_previous_release_is_continued(
-    launch_etcdpy: Launcher, backup: Backup
+@pytest.mark.parametrize("release", [PREVIOUS, pytest.param(FORMAT_5, marks=pytest.mark.soak)])
+def test_an_unencrypted_backup_of_an_earlier_release_is_continued(
+    launch_etcdpy: Launcher, backup: Backup, release: str
 ) -> None:
     member = launch_etcdpy(*backup.flags)
-    today, member.sources = member.sources, unpack_release(FORMAT_5)
+    today, member.sources = member.sources, unpack_release(release)
     put(member.start(), "a", 20, 1000)
     wait_shipped(member)
     member.stop()

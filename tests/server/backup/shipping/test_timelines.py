@@ -9,7 +9,7 @@ import pytest
 from etcdpy.server.restore.continuous.verification import verify_backup
 from tests.harness.cluster import Cluster
 from tests.harness.process import Kind, Launcher, Member
-from tests.harness.releases import FORMAT_4, unpack_release
+from tests.harness.releases import PREVIOUS, unpack_release
 from tests.server.backup.shipping.helpers import (
     Backup,
     metric,
@@ -145,13 +145,13 @@ def test_a_member_that_received_a_snapshot_uploads_a_checkpoint(
         assert backup.restored() == served(new)
 
 
-@pytest.mark.soak
+@pytest.mark.slow
 def test_a_member_of_the_previous_release_keeps_the_timeline(
     tmp_path: Path, backup: Backup
 ) -> None:
     with Cluster(Kind.ETCDPY, tmp_path, 2, *QUICK_ELECTIONS, "--snapshot-count=20") as cluster:
         old, new = cluster.members
-        old.sources = unpack_release(FORMAT_4)
+        old.sources = unpack_release(PREVIOUS)
         old.options += ("--election-timeout=30000",)
         new.options += backup.flags
         tune(new)

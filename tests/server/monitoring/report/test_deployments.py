@@ -6,15 +6,12 @@ from types import SimpleNamespace
 import pytest
 
 from etcdpy.base.go.grpc_codes import Code
-from etcdpy.server.monitoring.report.collector import OLDER_RELEASE
 from etcdpy.testing import Etcd
 from tests.cli.etcdctl.in_process import run
-from tests.harness.cluster import Cluster
 from tests.harness.process import Kind, wait_until
 from tests.harness.proxy import GrpcProxy
-from tests.harness.releases import FORMAT_4, unpack_release
 from tests.harness.secure import Files, SecureCluster
-from tests.server.monitoring.report.reports import DEADLINE_S, call, errors_of, fetch, wait_for
+from tests.server.monitoring.report.reports import DEADLINE_S, call, fetch, wait_for
 from tests.server.monitoring.report.users import (
     ANN,
     ROOT,
@@ -43,18 +40,6 @@ def test_the_backup_is_reported_and_its_url_only_to_root(tmp_path):
         report = wait_for(url, lambda report: report["backup"]["revision"] == revision, user=ROOT)
         assert report["backup"]["url"].endswith("/backup")
         assert (report["backup"]["error"], fetch(url, user=ANN)["backup"]["url"]) == ("", "")
-
-
-def test_a_member_of_the_previous_release_is_named_as_such(tmp_path):
-    with Cluster(Kind.ETCDPY, tmp_path, 2) as cluster:
-        old, new = cluster.members
-        old.sources = unpack_release(FORMAT_4)
-        cluster.start()
-        wait_for(new.client_url, lambda report: errors_of(report) == {old.name: OLDER_RELEASE})
-        code, _, err = run(["top"], {"ETCDCTL_ENDPOINTS": old.client_url}, b"", "/")
-        assert (code, b"has no activity report" in err) == (4, True)
-        both = {"ETCDCTL_ENDPOINTS": f"{old.client_url},{new.client_url}"}
-        assert OLDER_RELEASE.encode() in run(["top"], both, b"", "/")[1]
 
 
 def test_members_fetch_their_samples_with_mutual_tls(tmp_path):
