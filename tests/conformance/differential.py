@@ -344,7 +344,9 @@ class Comparer:
             both.replies.append(stream.read("GET", is_watch=True))
         ours, theirs = both.replies
         if theirs.body == corrections.NOT_FOUND.encode():
-            both.replies[1] = theirs._replace(body=corrections.NOT_FOUND_WITH_HINT.encode())
+            both.replies[1] = Reply(
+                corrections.with_hint(theirs.head), corrections.with_hint(theirs.body)
+            )
         # Two listed differences, which `tests/tree` compares with a model instead.
         is_spared = not ours.is_ended and b'"errorCode":401' in theirs.body
         since = re.search(rb"waitIndex=(\d+)", step.target)
