@@ -168,6 +168,7 @@ MISTAKES = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("words", MISTAKES)
 def test_a_mistake_gets_a_few_lines_with_its_remedy(tmp_path: Path, words: str) -> None:
     code, lines = run_to_end(Kind.ETCDPY, tmp_path, *words.split())
@@ -216,6 +217,7 @@ def test_a_second_member_on_one_directory_says_at_once_what_it_waits_for(member,
 # A member without a quorum
 
 
+@pytest.mark.slow
 def test_the_first_of_three_members_says_why_it_does_not_respond(tmp_path: Path) -> None:
     with Cluster(Kind.ETCDPY, tmp_path, 3) as cluster, ThreadPoolExecutor() as pool:
         first, *others = cluster.all
@@ -243,6 +245,7 @@ def test_the_first_of_three_members_says_why_it_does_not_respond(tmp_path: Path)
         assert b"start or reconnect" in response.body
 
 
+@pytest.mark.slow
 def test_a_request_waits_out_a_normal_start(tmp_path: Path) -> None:
     with Member(Kind.ETCDPY, tmp_path) as one:
         # It listens for former peers for longer than the request timeout.

@@ -42,6 +42,7 @@ def wait_for(member: Member, text: str) -> None:
     wait_until(lambda: text in member.log_path.read_text(), 30, f"{text} in {member.name}'s log")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.etcd_since("3.5")
 def test_the_log_shows_whether_a_member_belongs_to_its_cluster(kind: Kind, tmp_path: Path) -> None:

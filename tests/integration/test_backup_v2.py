@@ -130,6 +130,7 @@ def test_a_restore_raises_the_v2_index_so_that_an_old_watcher_reloads(tmp_path, 
         assert restored.request("GET", "/v2/keys/k").status == (200 if has_v2_data else 404)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("line", ["3.4", "3.5"])
 def test_etcd_serves_a_backup_and_it_comes_back_equal(source, backup, tmp_path, line):
     def run(program: str, *arguments: object) -> str:

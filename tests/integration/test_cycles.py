@@ -46,6 +46,7 @@ def count_cycles(member: PreludeMember) -> int:
     return int(member.request("GET", "/live").body)
 
 
+@pytest.mark.slow
 @pytest.mark.interpreted
 @pytest.mark.skipif(not os.path.exists("/proc/self/stat"), reason="needs the resident size")
 @pytest.mark.parametrize("age", ["gc.collect(1)", "freeze_existing_objects()"])
@@ -110,6 +111,7 @@ def list_pauses_after(member: PreludeMember, *paths: str) -> list[float]:
     return look()["pauses_s"]
 
 
+@pytest.mark.slow
 @pytest.mark.interpreted
 @pytest.mark.skipif(not os.path.exists("/proc/self/stat"), reason="needs the resident size")
 def test_what_start_up_has_frozen_causes_no_full_collection(tmp_path) -> None:
@@ -120,6 +122,7 @@ def test_what_start_up_has_frozen_causes_no_full_collection(tmp_path) -> None:
         assert len(list_pauses_after(member, "/freeze", "/grow")) == 1
 
 
+@pytest.mark.slow
 @pytest.mark.interpreted
 @pytest.mark.skipif(not os.path.exists("/proc/self/stat"), reason="needs the resident size")
 def test_v3_keys_add_little_to_the_expected_pause(tmp_path) -> None:

@@ -172,6 +172,7 @@ def test_an_invalid_peer_message_closes_only_its_stream(steady: Cluster) -> None
     check_all_live(steady)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "seed", [*SEEDS, *(pytest.param(seed, marks=pytest.mark.soak) for seed in SOAK_SEEDS)]
 )

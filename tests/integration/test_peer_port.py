@@ -136,6 +136,7 @@ def attack_as_unknown_peer(member: Member, cluster_id: int, member_id: int) -> N
         assert is_closed(sock)
 
 
+@pytest.mark.slow
 def test_garbage_unknown_peers_and_half_open_connections_are_harmless(cluster: Cluster) -> None:
     source = random.Random(4)
     leader = cluster.leader()

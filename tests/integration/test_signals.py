@@ -104,6 +104,7 @@ def is_open(port: int) -> bool:
         return probe.connect_ex(("127.0.0.1", port)) == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_pid_one", [False, True], ids=["", "as process 1"])
 @pytest.mark.parametrize("make", [MemberWithoutQuorum, DiscoveringProxy, Gateway])
 def test_a_stop_signal_works_when_there_is_nothing_to_shut_down(

@@ -4,6 +4,8 @@ import signal
 import time
 from urllib.parse import urlsplit
 
+import pytest
+
 from etcdpy.server.embedded.server import slot_of
 from etcdpy.testing import EtcdCluster
 from tests.harness.process import Kind, Member, wait_until
@@ -17,6 +19,7 @@ def has(member, key):
     return member.request("GET", f"/v2/keys/{key}").status == 200
 
 
+@pytest.mark.slow
 def test_a_renewed_key_outlasts_a_pause_and_then_ends(tmp_path):
     with (
         Member(Kind.ETCDPY, tmp_path / "default") as default,

@@ -132,6 +132,7 @@ def test_watches_survive_a_leader_change(cluster: Cluster) -> None:
     assert indexes == sorted(set(indexes))
 
 
+@pytest.mark.slow
 def test_watches_receive_the_events_in_a_snapshots_history(cluster: Cluster) -> None:
     leader, follower = cut_off(cluster)
     stream = WatchReader(follower, "/w", "stream=true&recursive=true")
@@ -153,6 +154,7 @@ def test_watches_receive_the_events_in_a_snapshots_history(cluster: Cluster) -> 
     assert (silent.values, silent.is_cut) == (["heard"], False)
 
 
+@pytest.mark.slow
 def test_watches_are_cut_when_a_snapshots_history_begins_later(cluster: Cluster) -> None:
     leader, follower = cut_off(cluster)
     index = put(leader, "/w/0", "missed") - 1
@@ -177,6 +179,7 @@ def test_watches_are_cut_when_a_snapshots_history_begins_later(cluster: Cluster)
     assert follower.request("GET", "/v2/keys/w/0").json()["node"]["value"] == "missed"
 
 
+@pytest.mark.slow
 def test_a_follower_killed_while_it_receives_a_snapshot_comes_back(cluster: Cluster) -> None:
     assert cluster.links is not None
     leader, follower = cut_off(cluster)

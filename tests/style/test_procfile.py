@@ -113,6 +113,7 @@ def checkout(tmp_path: Path) -> Iterator[Machine]:
     machine.close()
 
 
+@pytest.mark.slow
 def test_make_cluster_stops_with_the_error_of_a_member_that_cannot_start(checkout: Machine) -> None:
     other = checkout.serve("exec etcdpy")
     output = checkout.start("! timeout 60 make cluster", has_defaults=False).finish()
@@ -125,6 +126,7 @@ def test_make_cluster_stops_with_the_error_of_a_member_that_cannot_start(checkou
     checkout.start("make cluster", has_defaults=False).wait_for("ready at")
 
 
+@pytest.mark.slow
 def test_make_cluster_says_how_to_restart_a_member_that_exits(checkout: Machine) -> None:
     cluster = checkout.start("ETCD_LOG_LEVEL=error make cluster", has_defaults=False)
     urls = "http://127.0.0.1:2379 http://127.0.0.1:22379 http://127.0.0.1:32379"

@@ -230,6 +230,7 @@ def test_a_running_cluster_is_imported(
     assert '"Count" : 1\n' in machine.run(check)
 
 
+@pytest.mark.slow
 @runs("docs/reference/authentication.md", block="--auth-token jwt")
 def test_a_member_issues_json_web_tokens(machine: Machine, block: str) -> None:
     machine.serve(f"export ETCD_BCRYPT_COST=4\n{block}")

@@ -34,6 +34,7 @@ def member(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Member]:
         yield one.start()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "session",
     [

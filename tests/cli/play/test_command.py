@@ -38,6 +38,7 @@ def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Play]:
         assert list(play.directory.iterdir()) == []
 
 
+@pytest.mark.slow
 def test_the_printed_address_is_opened_in_the_browser(shared: Play) -> None:
     opened = shared.directory.with_name("browser.arguments")
     assert eventually(lambda: opened.exists() and opened.read_text()) == f"{shared.url}\n"

@@ -45,6 +45,7 @@ def find_difference(member: ClusterMember, other: ClusterMember) -> float | None
     return next((float(line.split()[-1]) for line in lines if line.startswith(name)), None)
 
 
+@pytest.mark.slow
 def test_a_clock_offset_is_measured_and_logged_by_the_peers(cluster: Cluster) -> None:
     first, second = cluster.all
     second.move_clock(OFFSET_S)

@@ -101,6 +101,7 @@ def read_chunks(client: socket.socket) -> Iterator[bytes]:
             yield reader.read(size + 2)[:-2]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("count", "size"), [(300, 10), (9, 1000), (5, len(VALUE)), (CHUNK_BYTES_MAX // 10**6, 10**6)]
 )

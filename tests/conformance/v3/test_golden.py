@@ -124,6 +124,7 @@ def test_a_single_member_matches_the_recordings(setting: Setting, launch_etcdpy:
     assert not differences_in_parallel(setting.names, members)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("part", "stride", "setting"),
     [

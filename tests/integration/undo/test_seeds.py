@@ -6,6 +6,7 @@ from tests.harness.releases import unpack_release
 from tests.integration.undo.checking import check_seed
 from tests.integration.undo.shell import Shell
 
+pytestmark = pytest.mark.slow
 QUICK = {
     "v3 values are overwritten beside transfers, under a prefix with a tab": 25,
     "a v2 loop deletes hosts while others come and go": 18,

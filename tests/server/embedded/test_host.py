@@ -13,6 +13,7 @@ from etcdpy.base.logs import NOTICE
 from tests.server.embedded.helpers import put, run_python
 
 
+@pytest.mark.slow
 def test_the_process_is_left_alone_and_exits_without_a_stop(tmp_path: Path) -> None:
     """The members take a snapshot, install one and restart from one."""
     temporary = tmp_path / "temporary"

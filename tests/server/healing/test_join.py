@@ -37,6 +37,7 @@ EVICT_AFTER_S = "etcdpy.server.healing.planner.EVICT_AFTER_S"
 TOKEN = "0123456789abcdef" * 4
 
 
+@pytest.mark.slow
 def test_a_single_member_grows_to_its_size_and_a_standby_takes_over(tmp_path):
     with HealingCluster(tmp_path, 1, size=3) as cluster:
         first = cluster.start().members[0]
@@ -67,6 +68,7 @@ def test_a_single_member_grows_to_its_size_and_a_standby_takes_over(tmp_path):
         assert third.name not in cluster.listed()
 
 
+@pytest.mark.slow
 def test_a_rolling_restart_adopts_join(tmp_path):
     with HealingCluster(tmp_path, 3) as cluster:
         for member in cluster.members:
@@ -218,6 +220,7 @@ def test_a_conflicting_log_is_kept_even_after_an_eviction(tmp_path):
         wait_for_reason(a, "not supported for learner")
 
 
+@pytest.mark.slow
 def test_a_repair_with_mutual_tls_and_authentication(tmp_path):
     files = Files.make(tmp_path / "certificates")
     flags = (*TIMERS, *files.flags(), *files.flags("peer-"), "--cluster-size=3")

@@ -32,6 +32,7 @@ def small_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(system_memory, "find_usable_bytes", lambda: 256 * MIB)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("noisy_count", [20, 200])
 @pytest.mark.parametrize(("method", "request_"), LISTS)
 def test_the_values_loaded_do_not_grow_with_the_clients(noisy_count, method, request_) -> None:

@@ -126,6 +126,7 @@ def test_an_export_may_be_edited(ctl: Ctl) -> None:
     assert done == "1 added, 0 changed, 1 removed, 1 unchanged\n"
 
 
+@pytest.mark.slow
 def test_on_a_terminal_pruning_without_an_end_marker_is_confirmed(
     ctl: Ctl, member: Member, tmp_path: Path
 ) -> None:

@@ -43,6 +43,7 @@ def count_keys(copy: Path, *flags: str) -> int:
     return len(found["kvs"])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("level", [V3_ALARMS, LATEST])
 def test_a_copy_made_under_load_has_every_earlier_write(level: int, tmp_path: Path) -> None:
     flag, stop, revisions, copies = f"--max-feature-level={level}", Event(), [1], {}

@@ -77,6 +77,7 @@ def wait_for_checkpoint_at(backup: Backup, revision: int) -> None:
     wait_until(is_there, DEADLINE_S, f"a checkpoint at revision {revision}")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("level", [2, 5])
 def test_a_long_log_is_followed_by_a_checkpoint(
     launch_etcdpy: Launcher, backup: Backup, level: int

@@ -67,6 +67,7 @@ def run_all(*calls) -> None:
     asyncio.run(main())
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(not os.path.exists("/proc/self/status"), reason="needs the peak size")
 @pytest.mark.parametrize("messages", [[PUT], [PIECES], PIECES], ids=["frame", "frames", "messages"])
 def test_many_large_puts_succeed_in_little_memory(tmp_path, messages):
