@@ -12,7 +12,7 @@ import pytest
 from etcdpy import __version__
 from tests.deploy.systemd import setting
 from tests.harness.process import ROOT, wait_until
-from tests.harness.releases import FORMAT_8, unpack_release
+from tests.harness.releases import FORMAT_8, PREVIOUS, PREVIOUS_VERSION, unpack_release
 from tests.style.blocks import DEADLINE_S, READY, Machine, Process, get_block
 
 pytestmark = pytest.mark.soak
@@ -117,23 +117,35 @@ def test_a_backup_is_turned_on_checked_and_used(machine: Machine) -> None:
     assert "1 added" in host.run(load + suggested)
 
 
-def test_0_3_0_is_upgraded_and_rolled_back(machine: Machine) -> None:
-    hosts = [Host(machine, number, sources=unpack_release(FORMAT_8)) for number in range(3)]
+def upgrade_and_roll_back(machine: Machine, commit: str, version: str) -> list[Host]:
+    hosts = [Host(machine, number, sources=unpack_release(commit)) for number in range(3)]
     first = hosts[0]
     start(*hosts)
     first.run("etcdctl put kept value")
     first.follow("upgrade", "snapshot save")
     for host in hosts:
-        host.install("etcdpy-0.4.0", ROOT)
+        host.install("etcdpy-0.5.0", ROOT)
+        if commit != PREVIOUS:
+            host.follow("upgrade", "echo ETCD_MAX")
         host.follow("upgrade", "ln -s")
     first.wait_for_status(f" {__version__} ", 3)
     assert first.follow("upgrade", "endpoint health").count("is healthy") == 3
 
     first.follow("upgrade", "rm /opt")
-    first.wait_for_status(" 0.3.0 ")
+    first.wait_for_status(f" {version} ")
     assert first.run("etcdctl get kept") == "kept\nvalue\n"
     first.follow("upgrade", "ln -s")
+    return hosts
 
+
+def test_the_previous_release_is_upgraded_and_rolled_back(machine: Machine) -> None:
+    first, *_ = upgrade_and_roll_back(machine, PREVIOUS, PREVIOUS_VERSION)
+    first.wait_for_status(f" {__version__} ", 3)
+
+
+def test_the_feature_level_of_an_older_release_is_raised_last(machine: Machine) -> None:
+    hosts = upgrade_and_roll_back(machine, FORMAT_8, "0.3.0")
+    first = hosts[0]
     for host in hosts:
         assert RAISED not in host.member.output()
         assert '"version": 8' in first.run("cat infra0/data/etcdpy.format")
