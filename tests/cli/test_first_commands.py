@@ -138,6 +138,7 @@ def test_the_first_screen_of_the_help_has_the_commands_and_ten_flags(tmp_path: P
     assert {"play", "import", "recover", "verify"} <= set(screen.split())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", ["play", "snapshot restore", "backup log", "gateway start"])
 def test_help_takes_a_command(tmp_path: Path, command: str) -> None:
     code, lines = run_to_end(Kind.ETCDPY, tmp_path, "help", *command.split())
@@ -196,6 +197,7 @@ def test_a_wrong_initial_cluster_gets_its_remedy(tmp_path: Path, cluster: str, r
         assert remedy in one.log_text().splitlines()[-1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["client", "peer"])
 def test_a_port_in_use_is_reported_once_with_its_flag(tmp_path: Path, kind: str) -> None:
     one = Member(Kind.ETCDPY, tmp_path)
@@ -364,6 +366,7 @@ def v2_on_terminal(member: Member, *words: str) -> tuple[int, list[str]]:
     return code, text.splitlines()
 
 
+@pytest.mark.slow
 def test_a_v2_read_points_to_a_key_in_v3(tmp_path: Path) -> None:
     with Member(Kind.ETCDPY, tmp_path) as one:
         assert v2_on_terminal(one.start(), "ls") == (0, [])

@@ -128,6 +128,7 @@ done.wait()
     assert run(program) == ["0 True"]
 
 
+@pytest.mark.slow
 def test_a_child_keeps_the_contents_and_warns_during_an_outage(run, tmp_path):
     program = """
 import logging

@@ -30,6 +30,7 @@ def test_a_killed_leader_is_replaced_and_rejoins(cluster: Cluster) -> None:
     assert former.request("PUT", "/v2/keys/a", {"value": "1"}).status == 201
 
 
+@pytest.mark.slow
 def test_a_member_joins_and_the_leader_leaves(cluster: Cluster) -> None:
     joining = cluster.add()
     joining.launch()

@@ -106,6 +106,7 @@ def test_a_restore_brings_back_both_apis(source, backup, tmp_path):
         assert listed["peerURLs"] == [restored.peer_url]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("has_v2_data", "bump"), [(True, 0), (False, 0), (True, 1), (True, 5 * 10**9)]
 )

@@ -169,6 +169,7 @@ REPAIRING = """
 """
 
 
+@pytest.mark.slow
 @pytest.mark.interpreted
 def test_a_repaired_member_frees_its_former_state(tmp_path) -> None:
     with PreludeMember(Kind.ETCDPY, tmp_path, "--auto-repair") as member:

@@ -52,6 +52,7 @@ def is_closed(port: int) -> bool:
         return probe.connect_ex(("127.0.0.1", port)) != 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("start", "body", "status"),
     [(b"PUT /v2/keys/a", b"value=1", b"201"), (b"POST /v3/kv/put", b'{"key":"YQ=="}', b"200")],
@@ -74,6 +75,7 @@ def test_a_pending_write_gets_its_response(
     assert server.wait_exit() == -signal.SIGTERM
 
 
+@pytest.mark.slow
 def test_every_write_that_a_stopping_follower_applies_is_acknowledged(tmp_path: Path) -> None:
     """Otherwise python-etcd repeats the write, and its lock waits behind its own key."""
     acknowledged: list[str] = []
@@ -99,6 +101,7 @@ def test_every_write_that_a_stopping_follower_applies_is_acknowledged(tmp_path: 
     assert sorted(node["value"] for node in nodes) == sorted(acknowledged)
 
 
+@pytest.mark.slow
 def test_watches_do_not_delay_the_stop(server: Member) -> None:
     watches = [
         ("GET", "/v2/keys/a?wait=true", None),

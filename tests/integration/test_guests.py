@@ -159,6 +159,7 @@ CASES: dict[str, Case] = {
 }
 
 
+@pytest.mark.slow
 def test_an_invalid_peer_message_closes_only_its_stream(steady: Cluster) -> None:
     leader = steady.leader()
     leader.request("PUT", "/v2/keys/before", {"value": "kept"})
@@ -212,6 +213,7 @@ def snapshot_of(guest: Guest, term: int, rows: Sequence[Any]) -> bytes:
     return body
 
 
+@pytest.mark.slow
 def test_invalid_snapshots_from_a_guest_peer_are_rejected(steady: Cluster) -> None:
     follower = steady.followers()[0]
     follower.request("PUT", "/v2/keys/before", {"value": "kept"})

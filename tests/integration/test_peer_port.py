@@ -176,6 +176,7 @@ def check_lines(lines: list[str]) -> None:
     assert not any("Traceback" in line for line in lines)
 
 
+@pytest.mark.slow
 @pytest.mark.live
 def test_a_real_etcd_in_a_members_place_does_not_disturb_the_cluster(
     cluster: Cluster, tmp_path: Path

@@ -20,6 +20,7 @@ def cluster(tmp_path: Path) -> Iterator[Cluster]:
         yield three.start()
 
 
+@pytest.mark.slow
 def test_a_follower_that_was_down_while_the_leader_moved_rejoins(cluster: Cluster) -> None:
     leader = cluster.leader()
     follower = cluster.followers()[0]

@@ -129,6 +129,7 @@ def test_rpcs_need_the_same_through_the_json_gateway(auth_setup: AuthSetup, pref
         assert not auth_setup.mismatches([target.path], call), name
 
 
+@pytest.mark.slow
 def test_http_routes_need_what_is_declared(auth_setup: AuthSetup) -> None:
     found = []
     for port, method, path, needs in http_requests():

@@ -118,6 +118,7 @@ def test_a_stop_signal_works_when_there_is_nothing_to_shut_down(
         assert "Traceback" not in program.log_text()
 
 
+@pytest.mark.slow
 def test_a_member_that_is_pid_1_stops_with_exit_code_0(kind: Kind, tmp_path: Path) -> None:
     with Program(kind, tmp_path) as program:
         program.is_pid_one = True

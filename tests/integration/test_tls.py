@@ -72,6 +72,7 @@ def test_certificates_and_authority_are_renewed_under_load_without_one_failed_re
         cluster.wait_agreed("/end", "1")
 
 
+@pytest.mark.slow
 def test_members_generate_their_own_certificates(tmp_path: Path) -> None:
     options = ["--auto-tls", "--peer-auto-tls"]
     unverified = client_context(None)

@@ -51,6 +51,7 @@ def expired_after(member, index):
     return keys
 
 
+@pytest.mark.slow
 def test_a_clock_that_was_ahead_for_a_moment_extends_no_later_renewal():
     with EtcdCluster(1) as etcd:
         server = etcd.members[0]

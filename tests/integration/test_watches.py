@@ -107,6 +107,7 @@ def heal_by_snapshot(cluster: Cluster, follower: ClusterMember) -> None:
         raise ServerError(f"{error}\n{cluster.log_tail()}") from None
 
 
+@pytest.mark.slow
 def test_watches_survive_a_leader_change(cluster: Cluster) -> None:
     first = cluster.leader()
     follower, other = cluster.followers()

@@ -99,7 +99,7 @@ NOT_RUN = {
         for page, fragments in {
             "back-up": ("systemctl", "backup list", "snapshot save"),
             "undo": ("set -a",),
-            "upgrade": ("snapshot save", "ln -s", "endpoint health", "sed -i", "rm /opt"),
+            "upgrade": ("snapshot save", "ln -s", "endpoint health", "sed -i", "rm /opt", "echo"),
             "resize": ("resize 5", "cluster status", "resize 3"),
         }.items()
         for fragment in fragments

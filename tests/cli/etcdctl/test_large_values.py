@@ -138,6 +138,7 @@ def test_a_truncated_index_is_named_and_repaired(source, tmp_path: Path) -> None
         restored.wait_for_log(f"repaired {index}")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "args",
     [

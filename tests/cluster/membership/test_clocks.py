@@ -131,6 +131,7 @@ def test_a_pause_between_two_clock_readings_is_not_a_jump(
     assert not caplog.messages
 
 
+@pytest.mark.slow
 def test_a_key_expires_whatever_the_clock_shows(tmp_path: Path) -> None:
     with Cluster(Kind.ETCDPY, tmp_path, 1, clocks=True) as cluster:
         (member,) = cluster.members

@@ -83,6 +83,7 @@ def test_a_password_need_not_be_utf_8(kind: Kind, tmp_path: Path) -> None:
             etcdctl(kind, endpoint, b"--user=root:\xff\xfe", "put", "a", "b")
 
 
+@pytest.mark.slow
 def test_a_key_whose_lease_is_missing_from_a_backup_is_restored(kind: Kind, tmp_path: Path) -> None:
     backup = tmp_path / "backup"
     with Member(kind, tmp_path / "old") as old, Player(old.start().client_url) as player:

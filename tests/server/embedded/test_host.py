@@ -51,6 +51,7 @@ threading.Thread(target=serve).start()
 """
 
 
+@pytest.mark.slow
 def test_it_serves_after_the_main_thread_has_ended() -> None:
     """From then on, Python's own thread pools reject all work."""
     done = run_python(_AFTER_THE_MAIN_THREAD)

@@ -321,6 +321,7 @@ def _mutate(random: Random, item_count: int, data: bytes) -> tuple[int, bytes]:
     return item_count, msgpack.packb(columns)
 
 
+@pytest.mark.slow
 def test_malformed_versions_are_rejected_and_leave_nothing_behind() -> None:
     """Some changes yield another valid store, which must then be readable and survive a restart."""
     leader, rejected_count = Leader(), 0

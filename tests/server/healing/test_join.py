@@ -100,6 +100,7 @@ def test_a_rolling_restart_adopts_join(tmp_path):
         )
 
 
+@pytest.mark.slow
 def test_joining_needs_the_token_which_is_never_sent(tmp_path):
     path, other = tmp_path / "token", tmp_path / "other"
     path.write_text(f"{TOKEN}\n")

@@ -95,6 +95,7 @@ def ask(url: str, request: JoinRequest | None) -> JoinResponse:
     return asyncio.run(fetch())
 
 
+@pytest.mark.slow
 def test_a_process_without_the_token_gets_neither_data_nor_a_store_id(cluster):
     a, b, c = cluster.members
     assert [keys_of(member) for member in cluster.members] == [KEYS] * 3

@@ -77,11 +77,13 @@ def test_the_package_imports_only_its_versions_and_exceptions() -> None:
     assert added == {"etcdpy", "etcdpy.base", "etcdpy.base.versions", "etcdpy.exceptions"}
 
 
+@pytest.mark.slow
 def test_the_command_is_ready_without_the_slow_modules(member: PreludeMember) -> None:
     listed = member.log_text().partition("at readiness:")[2].splitlines()[0]
     assert slow_ones(json.loads(listed)) == []
 
 
+@pytest.mark.slow
 def test_an_embedded_server_is_ready_without_the_slow_modules() -> None:
     assert slow_ones(modules_after("import etcdpy\nwith etcdpy.Server(): pass")) == []
 

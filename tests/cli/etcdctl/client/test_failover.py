@@ -111,6 +111,7 @@ def test_a_watch_without_a_leader_ends_with_code_5(program, members):
                 assert new.end() == (5, NO_LEADER)
 
 
+@pytest.mark.slow
 @BOTH
 @pytest.mark.parametrize("kind", SERVERS)
 def test_long_commands_log_in_again_after_a_restart(program, kind, tmp_path):

@@ -40,6 +40,7 @@ def the_other(backup: Backup, first: str) -> str:
     return second
 
 
+@pytest.mark.slow
 def test_a_forced_cluster_begins_a_timeline(launch_etcdpy: Launcher, backup: Backup) -> None:
     member = launch_etcdpy(*backup.flags)
     before = write_and_stop(member, "a")
@@ -50,6 +51,7 @@ def test_a_forced_cluster_begins_a_timeline(launch_etcdpy: Launcher, backup: Bac
     assert backup.restored(the_other(backup, first)) == after
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("overtakes", [False, pytest.param(True, marks=pytest.mark.soak)])
 def test_a_rolled_back_data_directory_begins_a_timeline(
     launch_etcdpy: Launcher, backup: Backup, tmp_path: Path, overtakes: bool
@@ -70,6 +72,7 @@ def test_a_rolled_back_data_directory_begins_a_timeline(
     member.wait_for_log("differ from" if overtakes else "it reaches index")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("had_key", [False, pytest.param(True, marks=pytest.mark.soak)])
 def test_another_key_begins_a_timeline(
     launch_etcdpy: Launcher, backup: Backup, tmp_path: Path, had_key: bool
