@@ -41,7 +41,7 @@ def choose(
         batch = {*candidates, *[part for run in candidates for part in run.parts][: 4 * limit]}
         rehearsal.count(batch, os.fsencode(typed))
         counted |= batch
-        if sum(run.is_worth_listing for run in runs[:size]) >= limit:
+        if sum(run.is_worth_listing for run in runs[:size] if run.kind != Kind.REWRITTEN) >= limit:
             break
     runs = rank([run for run in runs if run.is_worth_listing])
     chosen = [run for run in runs if run in counted][:limit]
@@ -66,7 +66,7 @@ def suggest(accidents: list[Accident], typed: str, url: str, flags: list[str]) -
         prefix = os.fsdecode(one.prefix_within(os.fsencode(typed)))
         span = f"{one.first}..{one.last}" if one.first < one.last else str(one.first)
         words = ["--from", url, "--overwritten" if one.is_write else "--deleted", span, *flags]
-        words += ["--overwrite"] * (one.is_unfinished or one.is_rewritten)
+        words += ["--overwrite"] * one.is_unfinished
         words += ["--without-lease"] * (one.kind is Kind.REVOKED)
         words = [*words, "--", prefix] if prefix.startswith("-") else [prefix, *words]
         yield escape_unprintable(_describe(one, prefix))
@@ -81,8 +81,8 @@ def _describe(one: Accident, prefix: str) -> str:
         text += f" by user {os.fsdecode(one.user)}"
     if one.parts:
         text += f" (the whole run, in {len(one.parts):,} directories)"
-    if one.is_rewritten:
-        text += " (all were written again since)"
+    if one.kind is Kind.REWRITTEN:
+        text += " (add --overwrite to replace their new values)"
     is_recent = time.time_ns() // NS_PER_MS - one.last_ms <= RUN_GAP_MS
     is_long = one.first != one.last and count > LISTED_DELETIONS_MAX
     is_stuck = one.kubernetes and one.kubernetes.is_open and one.is_unfinished

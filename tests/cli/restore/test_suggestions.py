@@ -13,6 +13,7 @@ from etcdpy.cli.etcdctl.etcdctl import main as v3_main
 from etcdpy.cli.etcdctl.v2.etcdctl import main as v2_main
 from etcdpy.cli.restore import log_command
 from etcdpy.cli.restore.suggestions import quote
+from etcdpy.server.restore.continuous import accidents, deletions
 from tests.cli.etcdctl import in_process
 from tests.cli.etcdctl.cluster import LEAVES_SOCKETS
 from tests.cli.etcdctl.v2.our_etcdctl import PATIENT
@@ -235,11 +236,37 @@ def test_deleted_keys_that_now_have_defaults_are_listed_until_they_are_restored(
     app.put("dir/a dir/b dir/c")
     app.delete("dir/")
     app.put("dir/a dir/b dir/c", "default")
-    assert "(all were written again since)" in app.log().err
-    assert "3 changed" in app.undo()
+    assert "add --overwrite" in app.log().err
+    app.undo()
+    assert app.get("dir/a") == ["default"]
+    assert "3 changed" in app.undo("--overwrite")
     assert app.get("dir/a dir/b dir/c") == ["old"] * 3
     app.put("dir/a dir/b dir/c", "new")
     assert not any("--deleted" in words for *_, words in app.listed())
+
+
+@pytest.mark.parametrize("api", [3])
+def test_a_program_that_replaces_a_directory_ranks_below_accidents(app):
+    routes = numbered("routes/", 4)
+    app.put(f"{routes} config/a config/b a b c")
+    app.txn("put a bad", "put b bad", "put c bad")
+    app.delete("config/a config/b")
+    for number in range(9):
+        app.delete("routes/")
+        app.put(routes, str(number))
+    assert [one[:2] for one in app.listed("--accidents=2")] == [(3, "/"), (2, "/config/")]
+
+
+@pytest.mark.parametrize("api", [3])
+def test_a_slow_queue_does_not_crowd_out_a_small_import(app, monkeypatch):
+    for module in (accidents, deletions):
+        monkeypatch.setattr(module, "RUN_GAP_MS", -1)  # each job is a run of its own
+    app.put("a b c")
+    app.txn("put a bad", "put b bad", "put c bad")
+    for job in numbered("jobs/", 6).split():
+        app.put(job)
+        app.delete(job)
+    assert (3, "/") in [one[:2] for one in app.listed()]
 
 
 @pytest.mark.parametrize("api", [3])

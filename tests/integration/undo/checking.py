@@ -176,7 +176,7 @@ class _Person:
                 self._parse(before, line)
                 for before, line in pairwise(output.stderr.split("\n"))
                 # The person keeps the later writes of programs.
-                if _COMMAND.fullmatch(line) and "written again since" not in before
+                if _COMMAND.fullmatch(line) and "written again" not in before
             ]
         return self._lists[prefix, is_whole]
 

@@ -30,12 +30,13 @@ class Kind(StrEnum):
     DELETED = "deleted"
     REVOKED = "deleted with a revoked lease"
     RELEASED = "deleted, perhaps on purpose"
+    REWRITTEN = "deleted and written again"
     LIMITED = "given another lease or TTL"
     OVERWRITTEN = "overwritten"
 
 
 #: How much one key says for an accident.
-_WEIGHTS: Final = dict(zip(Kind, (1.0, 0.4, 0.01, 0.9, 0.3), strict=True))
+_WEIGHTS: Final = dict(zip(Kind, (1.0, 0.4, 0.01, 0.01, 0.9, 0.3), strict=True))
 
 
 class Accident:
@@ -60,8 +61,6 @@ class Accident:
         self.kubernetes = deletion if kind is Kind.DELETED and is_kubernetes else None
         #: Whether that has left objects terminating, which only `--overwrite` replaces.
         self.is_unfinished = bool(self.kubernetes and self.kubernetes.terminating)
-        #: Whether all of its keys were written again, so that only `--overwrite` changes any.
-        self.is_rewritten = False
         self.weight = _WEIGHTS[kind]
         is_small_txn = 1 < len(entry.touches) <= LISTED_DELETIONS_MAX
         # Keys that come and go, as in a queue, and small compared Txns are mostly a program's.
@@ -73,13 +72,17 @@ class Accident:
     @property
     def is_weak(self) -> bool:
         """Whether it is routine, or perhaps done on purpose."""
-        return self.is_rewritten or self.weight < _WEIGHTS[Kind.OVERWRITTEN]
+        return self.weight < _WEIGHTS[Kind.OVERWRITTEN]
 
     @property
     def is_worth_listing(self) -> bool:
         """Whether it has enough keys."""
-        is_loss = self.kind is Kind.DELETED and not self.is_rewritten
-        return self.key_count >= (_PATTERN_KEYS_MIN if self.is_weak and not is_loss else 1)
+        needs_pattern = self.is_weak and self.kind is not Kind.DELETED
+        return self.key_count >= (_PATTERN_KEYS_MIN if needs_pattern else 1)
+
+    def mark_rewritten(self) -> None:
+        """Note that all of its deleted keys exist again, as when a program replaces a directory."""
+        self.kind, self.weight = Kind.REWRITTEN, _WEIGHTS[Kind.REWRITTEN]
 
     def prefix_within(self, typed: bytes) -> bytes:
         """Return the narrowest prefix of the keys. For one request, their directory is as exact."""
@@ -178,7 +181,9 @@ def rank(accidents: list[Accident]) -> list[Accident]:
     ranked = sorted(accidents, key=lambda one: (scores[one], one.last_ms), reverse=True)
     # A busy directory must not fill the list, so each one's likeliest comes before any second.
     best = {_shape_of(one): one for one in reversed(ranked)}
-    return sorted(ranked, key=lambda one: one.is_weak or one is not best[_shape_of(one)])
+    seconds = {*ranked} - {*best.values()}
+    minor = {one for one in seconds if one.is_weak or one.key_count == 1}
+    return sorted(ranked, key=lambda one: (one in minor, one.is_weak or one in seconds))
 
 
 def _kind_of(entry: Changes, touch: Touch) -> Kind | None:

@@ -47,8 +47,9 @@ class Rehearsal:
             count = sum(target.is_due(one.api, overwrites=one.is_unfinished) for target in targets)
             if not count and one.kind is Kind.DELETED and not one.is_weak:
                 due = [target for target in targets if target.is_due(one.api, overwrites=True)]
-                one.is_rewritten = all(target.now and not target.was_restored for target in due)
-                count = len(due) if one.is_rewritten else 0
+                if all(target.now and not target.was_restored for target in due):
+                    one.mark_rewritten()
+                    count = len(due)
             # Routine changes around an accident are no line for a part of that accident.
             one.key_count = 0 if one.is_weak and count > one.key_count else count
 
