@@ -120,7 +120,7 @@ class _SnapshotJob:
         if reported.has_3_6:
             self._version = length_delimited(tags.SNAPSHOT_RESPONSE_VERSION, reported.line.encode())
         self._store: Store | None = None  # the store whose changes are pinned
-        self._pinned = 0
+        self._pinned = self._sent_count = 0
         self._began_ns = perf_counter_ns()
         self._work = self._run(context)
 
@@ -162,7 +162,10 @@ class _SnapshotJob:
 
     def find_stall(self) -> Hashable:
         """Return None unless the call waits for its client; then a measure of the progress."""
-        return find_call_stall(self._call)
+        call = self._call
+        if call.waiting_bytes and call.window <= 0:  # the connection's other calls do not excuse it
+            return self._sent_count, call.waiting_bytes
+        return find_call_stall(call)
 
     def pins_history(self) -> bool:
         """Return whether the snapshot keeps versions that could otherwise be freed."""
@@ -257,6 +260,7 @@ class _SnapshotJob:
         )
         self._call.send(b"".join([head, *blob, self._version, self._v2_content]))
         self._v2_content = b""
+        self._sent_count += 1
 
 
 def _log_step(event: str, size_bytes: int, **more: object) -> None:

@@ -13,6 +13,7 @@ from etcdpy.mvcc.compaction import compact
 from etcdpy.mvcc.machine import KVStateMachine
 from etcdpy.mvcc.store import Store
 from etcdpy.mvcc.work_budget import KEYS_PER_SLICE
+from etcdpy.pb.generated import rpc_pb2
 from etcdpy.server.v3.held_history import PAUSE_S_MAX
 from tests.server.v3.backend import SmallBackend
 from tests.server.v3.caller import Caller
@@ -95,6 +96,18 @@ def test_a_stalled_backup_is_aborted_once_it_keeps_history_from_being_freed(
     code, text = caller.status(stream)
     assert code == Code.ABORTED
     assert "the client stopped reading" in text
+
+
+def test_other_responses_on_its_connection_do_not_excuse_an_abandoned_backup() -> None:
+    keys, caller, _ = stalled_backup()
+    forget(keys)
+    for _ in range(3):
+        assert keys.store.readers_count == 1
+        other = caller.open("KV/Range", rpc_pb2.RangeRequest(key=b"key"))
+        resume_reading(caller, other, 200_000)
+        assert caller.status(other) == (0, "")
+        caller.pass_time(PAUSE_S_MAX / 3 + 1)
+    assert keys.store.readers_count == 0
 
 
 def test_a_backup_may_stall_without_a_compaction_and_be_slow_with_one() -> None:
