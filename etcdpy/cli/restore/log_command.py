@@ -105,13 +105,6 @@ def _lease_text(lease: int) -> str:
     return f"{lease % 2**64:016x}"
 
 
-def _flag_before(entry: Changes) -> str:
-    """Return etcdctl's flag for the state before an entry. A v2 change creates no revision."""
-    if entry.changes[0].api == "v3":
-        return f"--rev {entry.revision - 1}"
-    return f"--index {entry.log_index - 1}"
-
-
 def _row(entry: Changes, change: Change, span: str = "") -> str:
     keys, notes = _decode(change.key), []
     if change.last_key:
@@ -127,13 +120,14 @@ def _row(entry: Changes, change: Change, span: str = "") -> str:
     text = escape_unprintable(f"{keys} ({', '.join(notes)})" if notes else keys)
     shown = format_time_ms(entry.time_ms)
     revision = span or (str(entry.revision) if change.api == "v3" else "-")
-    return _ROW.format(shown, change.api, revision, _flag_before(entry), change.action, text)
+    before = f"{'--rev' if change.api == 'v3' else '--index'} {entry.position - 1}"
+    return _ROW.format(shown, change.api, revision, before, change.action, text)
 
 
 def _row_of_run(run: Deletion) -> str:
     first = run.first.changes[0]
     change = Change(first.api, "delete", run.lowest, run.highest, run.key_count, user=first.user)
-    return _row(run.first, change, run.span)
+    return _row(run.first, change, f"{run.first.position}..{run.last.position}")
 
 
 def _note(text: str) -> None:
@@ -205,8 +199,7 @@ def _run(invocation: Invocation) -> int:
     archive = open_archive(url, key_path or os.environ.get("ETCD_BACKUP_KEY_FILE", ""))
     catalogs = read_catalogs(archive, Point(Axis.TIME, since_ms))
     catalog = _choose_catalog(archive.target.url, catalogs, values["timeline"], since_ms)
-    if prefix.endswith("*"):  # as `etcdctl top` prints a prefix
-        prefix = prefix[:-1]
+    prefix = prefix.removesuffix("*")  # as `etcdctl top` prints a prefix
     low = os.fsencode(prefix)
     interval = None if values["api"] == "v2" else KeyInterval(low, prefix_end(low))
     scope = Scope(interval, has_v2=values["api"] != "v3")

@@ -220,13 +220,11 @@ def _runs_of(steps: list[Accident]) -> Iterator[list[Accident]]:
 
 
 def _with_parts(run: list[Accident]) -> Accident:
-    whole, parts = copy(run[0]), {run[0].part_name: copy(run[0])}
+    whole, parts = copy(run[0]), {run[0].part_name: run[0]}
     for step in run[1:]:
         whole.extend(step)
-        if step.part_name in parts:
+        if parts.setdefault(step.part_name, step) is not step:
             parts[step.part_name].extend(step)
-        else:
-            parts[step.part_name] = copy(step)
     if len(parts) > 1 and not (whole.deletion and whole.deletion.has_namespace):
         whole.parts = sorted(parts.values(), key=lambda one: -one.key_count)
     return whole

@@ -75,7 +75,6 @@ class Changes(NamedTuple):
     changes: list[Change]
     deleted: list[bytes]
     marked: list[bytes]
-    created: list[bytes]
     run: RunName | None
     touches: Sequence[Touch] = ()
     manner: Manner = Manner.SINGLE
@@ -180,7 +179,7 @@ class ChangeCollector:
         first, keys, run = changes[0], self._deleted or self._marked, None
         if keys and first.action in ("put", "delete") and not self._is_range:
             run = first.api, family_of(min(keys)), first.user
-        effects = self._deleted, self._marked, [one.key for one in touches if one.before is None]
+        effects = self._deleted, self._marked
         self._deleted, self._marked, self._is_range = [], [], False
         moment = time_ms, index, self._state.store.revision
         self._report(Changes(*moment, changes, *effects, run, touches, manner, target))

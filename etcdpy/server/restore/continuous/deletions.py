@@ -29,12 +29,6 @@ class Deletion:
         """Whether a summary replaces the rows of its entries."""
         return self.first is not self.last and self.key_count > LISTED_DELETIONS_MAX
 
-    @property
-    def span(self) -> str:
-        """The revisions, or in v2 the log indexes, as `--deleted` takes them."""
-        first, last = self.first.position, self.last.position
-        return str(first) if first == last else f"{first}..{last}"
-
     def add(self, entry: Changes) -> None:
         """Add the next entry."""
         self.last = entry
@@ -73,7 +67,8 @@ class DeletionGrouper:
         for key in entry.deleted:
             self._created.pop((entry.api, key), None)
         if self._open:
-            self._created.update(((entry.api, key), entry.position) for key in entry.created)
+            created = [(entry.api, one.key) for one in entry.touches if one.before is None]
+            self._created.update(dict.fromkeys(created, entry.position))
         self._waiting.append((entry, deletion))
         while self._waiting:
             oldest = self._waiting[0][1]

@@ -293,8 +293,6 @@ def _find_targets(  # noqa: PLR0917 - `_open_state` binds all but two
 
 
 def _point_of(source: Source) -> Point | None:
-    if sum(map(bool, (source.time, source.revision, source.index))) > 1:
-        raise ConfigError("give only one of --time, --rev and --index")
     if source.time:
         now_ns = time.time_ns()
         try:

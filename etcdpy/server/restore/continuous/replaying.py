@@ -73,7 +73,7 @@ def download_segments(
     end = point.value if point.axis is Axis.INDEX else span.last_index
     listed = list_runs(archive, timeline, runs, end)
     needed = (one for one in takewhile(lambda one: one.first <= end, listed) if one.last > start)
-    return download_ahead(needed, archive.get_segment, _size_of)
+    return download_ahead(needed, archive.get_segment, lambda info: info.size_bytes)
 
 
 def limit_of(segment: Segment, point: Point) -> int:
@@ -82,10 +82,6 @@ def limit_of(segment: Segment, point: Point) -> int:
         return max((mark for time_ms, mark in segment.marks if time_ms <= point.value), default=0)
     last = segment.entries[-1].index
     return min(last, point.value) if point.axis is Axis.INDEX else last
-
-
-def _size_of(info: SegmentInfo) -> int:
-    return info.size_bytes
 
 
 def _check_overlap(segment: Segment, applied: list[Entry], name: str) -> None:

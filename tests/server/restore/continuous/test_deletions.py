@@ -9,6 +9,7 @@ from etcdpy.server.restore.continuous.deletions import (
     TERMINATING_GAP_MS,
     DeletionGrouper,
 )
+from etcdpy.server.restore.continuous.versions import Touch, Version
 
 SPACE, OTHER_SPACE = NAMESPACES.decode() + "a", NAMESPACES.decode() + "b"
 
@@ -27,11 +28,17 @@ def feed(*steps):
         effects = [keys if is_so else [] for is_so in (action != "put", verb == "mark")]
         run = ("v3", b"", user.encode()) if verb in ("delete", "mark") else None
         changes, number = [Change("v3", action, key) for key in keys], len(entries) + 1
-        created = keys if verb == "create" else []
-        entries.append(Changes(time_ms, number, number, changes, *effects, created, run))
+        touches = [Touch(key, None, Version(0, 0)) for key in keys if verb == "create"]
+        entries.append(Changes(time_ms, number, number, changes, *effects, run, touches))
         grouper.add(entries[-1])
     assert [entry for entry, _ in reports] == entries[: len(reports)]
     return grouper, reports
+
+
+def span_of(deletion):
+    if deletion is None:
+        return "-"
+    return "..".join(map(str, sorted({deletion.first.position, deletion.last.position})))
 
 
 @pytest.mark.parametrize(
@@ -59,7 +66,7 @@ def feed(*steps):
 def test_entries_are_grouped(steps, spans):
     grouper, reports = feed(*steps)
     grouper.finish()
-    assert " ".join(deletion.span if deletion else "-" for _, deletion in reports) == spans
+    assert " ".join(span_of(deletion) for _, deletion in reports) == spans
 
 
 def test_entries_wait_only_for_an_open_run():
