@@ -5,7 +5,7 @@ import json
 import signal
 import socket
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import ExitStack, suppress
 from itertools import count
 from pathlib import Path
@@ -161,6 +161,34 @@ def test_a_lock_waiter_gets_an_error_and_leaves_the_queue(lone: Member) -> None:
         assert (waiter.result().status, waiter.result().json()["message"]) == (503, STOPPED)
     lone.start()
     assert count_keys() == "1"
+
+
+@pytest.mark.slow
+def test_a_lock_waiter_gets_its_error_only_after_its_key_is_deleted(tmp_path: Path) -> None:
+    """Otherwise the key can outlive the member, or be deleted under the client's retry."""
+
+    def post(member: Member, path: str, body: dict):
+        with member.connect(deadline_s=DEADLINE_S) as connection:
+            return connection.request("POST", path, json.dumps(body))
+
+    def count_keys() -> str:
+        return post(leader, "/v3/kv/range", {"key": "AA==", "range_end": "AA=="}).json()["count"]
+
+    with Cluster(Kind.ETCDPY, tmp_path, 3, steady=True) as cluster, ThreadPoolExecutor(1) as pool:
+        leader = cluster.start().leader()
+        follower = next(member for member in cluster.members if member is not leader)
+        assert post(leader, "/v3/lock/lock", {"name": "YQ=="}).status == 200
+        waiter = pool.submit(post, follower, "/v3/lock/lock", {"name": "YQ=="})
+        wait_until(lambda: count_keys() == "2", DEADLINE_S, "the waiter's key")
+        post(follower, "/v3/kv/range", {"key": "AA=="})  # the follower has applied the key too
+        leader.send_signal(signal.SIGSTOP)
+        follower.send_signal(signal.SIGTERM)
+        is_early = bool(wait([waiter], timeout=2.0).done)
+        leader.send_signal(signal.SIGCONT)
+        assert not is_early
+        assert (waiter.result().status, waiter.result().json()["message"]) == (503, STOPPED)
+        assert count_keys() == "1"
+        assert follower.wait_exit() == -signal.SIGTERM
 
 
 @pytest.mark.parametrize(

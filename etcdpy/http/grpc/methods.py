@@ -65,5 +65,9 @@ class Method:
         is_blocked = self.may_block and perf_counter_ns() - call.began_ns > _BLOCKED_NS
         is_waiting = self.is_endless or is_blocked or (self.is_stream and not call.is_input_over)
         if is_waiting:
-            call.abort(Code.UNAVAILABLE, STOPPED.decode())
+            self.interrupt(call)
         return is_waiting
+
+    def interrupt(self, call: "Call") -> None:
+        """Fail a call because the server stops. This is repeated until the call has ended."""
+        call.abort(Code.UNAVAILABLE, STOPPED.decode())

@@ -20,7 +20,7 @@ from etcdpy.http.grpc.calls import Call
 from etcdpy.http.grpc.local import InProcessServer, LocalClient
 from etcdpy.http.grpc.methods import Method, RpcError
 from etcdpy.http.http2.hpack import Field
-from etcdpy.pb.errors import COMPACTED
+from etcdpy.pb.errors import COMPACTED, STOPPED
 from etcdpy.pb.generated import protobuf, rpc_pb2
 from etcdpy.server.v3.async_methods import AsyncMethod
 from etcdpy.server.v3.errors import NO_LEADER, NOT_CAPABLE, NOT_FOR_LEARNER, learner_error
@@ -64,15 +64,15 @@ class Recipe(AsyncMethod):
     ) -> None:
         self._port = port
         self._handler = handler
-        self._callers: set[InternalClient] = set()  # of the calls in progress
+        self._callers: dict[Call, InternalClient] = {}  # of the calls in progress
         self._clean_ups: set[asyncio.Task[None]] = set()  # at most one for each former waiter
 
     async def run(self, call: Call, message: bytes) -> None:
         """Run the handler with an `InternalClient` for this call, and clean up if it fails."""
         with closing(InternalClient(self._connect(call), call, self.is_endless)) as caller:
-            self._callers.add(caller)
+            self._callers[call] = caller
             try:
-                await self._handler(caller, call, message)
+                await self._handle(caller, call, message)
             except BaseException as error:
                 if caller.clean_up is not None:
                     # The task outlives the call. Waiting for it lets a retry find the key gone.
@@ -83,12 +83,28 @@ class Recipe(AsyncMethod):
                         await asyncio.wait([task], timeout=_CLEANUP_TIMEOUT_S)
                 raise
             finally:
-                self._callers.remove(caller)
+                del self._callers[call]
+
+    def interrupt(self, call: Call) -> None:
+        """Let a waiter leave the queue before it fails, so that the server waits for that."""
+        caller = self._callers.get(call)
+        if caller is None or caller.clean_up is None:
+            super().interrupt(call)
+        else:
+            with suppress(RuntimeError):  # the handler has already ended
+                caller.deadline.reschedule(0)
 
     @property
     def is_idle(self) -> bool:
         """Whether no call and no clean-up is in progress."""
         return not self._callers and not self._clean_ups
+
+    async def _handle(self, caller: InternalClient, call: Call, message: bytes) -> None:
+        try:
+            async with caller.deadline:
+                await self._handler(caller, call, message)
+        except TimeoutError:
+            raise RpcError(Code.UNAVAILABLE, STOPPED.text) from None
 
     def _connect(self, call: Call) -> LocalClient:
         return self._port.connect(call.certificate_names, call.sender.origin.as_internal())
@@ -134,6 +150,8 @@ class InternalClient:
         """
         #: What to apply if the call fails or is cancelled.
         self.clean_up: CleanUp | None = None
+        #: The scope of the handler, which expires only at a shutdown.
+        self.deadline = asyncio.timeout(None)
         self._client = client
         self._call = call
         self._is_stream = is_stream
