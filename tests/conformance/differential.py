@@ -273,6 +273,7 @@ class Comparer:
         elif (step.method, step.target) == ("HEAD", b"/health"):
             for_etcd = step._replace(method="GET")
             ours = ours._replace(body=self._exchange(0, for_etcd).body)
+            self._exchange(1, for_etcd)  # each health check counts as a read, so both get two
         theirs = self._exchange(1, for_etcd)
         theirs = theirs._replace(head=corrections.with_hint(theirs.head))
         if theirs.body == corrections.NOT_FOUND.encode():
