@@ -10,7 +10,7 @@ import pytest
 
 from etcdpy.base.errors import EtcdError
 from etcdpy.tree.history import EVENTS_MAX, LARGE_BYTES_MAX, History
-from etcdpy.tree.past_event_paths import MARKS_COUNT_MAX
+from etcdpy.tree.past_event_paths import MARKS_COUNT_MAX, PATH_BYTES_MAX
 from etcdpy.tree.snapshot_content import Capture
 from etcdpy.tree.tree import Tree
 from tests.tree import writes
@@ -92,9 +92,12 @@ def test_no_watch_gets_a_wrong_answer(seed, depth):
             assert is_old or found is not None
             is_lost = min(later, default=tree.index) <= tree.index - EVENTS_MAX
             answers["lost"] += is_lost
-            if is_old and not is_lost and is_recursive and b"jobs" not in path:
+            # Jobs are folded, and long paths share a mark, so both may get a needless error.
+            has_own_mark = b"jobs" not in path and len(path) < PATH_BYTES_MAX
+            if is_old and not is_lost and is_recursive and has_own_mark:
                 answers["spared" if found is not None else "needless"] += 1
-    assert answers["spared"] > 5 * answers["needless"] + 100
+    assert answers["needless"] == 0
+    assert answers["spared"] > 20
     assert answers["lost"] > 100
     assert any(path.startswith(b"/1/jobs") for path in tree.history.marks.floors)
 
