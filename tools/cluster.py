@@ -10,6 +10,7 @@ import signal
 import socket
 import subprocess
 import sys
+import tempfile
 import time
 from contextlib import suppress
 from itertools import pairwise
@@ -38,16 +39,16 @@ class Member:
     def __str__(self) -> str:
         return f"{self.name} ({self.url}, {self.log})"
 
-    def start(self) -> None:
-        """Start the process, which appends to its log."""
+    def start(self, address: str) -> None:
+        """Start the process, which appends to its log and reports to a new socket at `address`."""
         # The member reports readiness as it does to systemd, which works at every log level.
-        self._notices = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
-        self._notices.bind("")
-        address = "@" + self._notices.getsockname()[1:].decode()
+        self._notices = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
+        self._notices.setblocking(False)
+        self._notices.bind(address)
         with self.log.open("ab") as log:
             self._log_offset = log.tell()
             self.process = subprocess.Popen(
-                ["sh", "-c", f"exec {self._command}"],
+                ["sh", "-c", f"exec env {self._command}"],
                 env={**os.environ, "NOTIFY_SOCKET": address},
                 stdin=subprocess.DEVNULL,
                 stdout=log,
@@ -111,10 +112,11 @@ def report_exits(members: list[Member]) -> None:
 def main() -> None:
     """Run the members, and stop them on Ctrl-C, SIGTERM or a failed start."""
     signal.signal(signal.SIGTERM, signal.default_int_handler)
-    started = []
+    started: list[Member] = []
+    sockets = tempfile.TemporaryDirectory(dir="/tmp")  # TMPDIR may be too long for a socket
     try:
         for member in choose(sys.argv[1:]):
-            member.start()
+            member.start(f"{sockets.name}/{len(started)}")
             started.append(member)
             print(f"{member} has process id {member.process.pid}", flush=True)
         wait_until_ready(started)
@@ -128,6 +130,7 @@ def main() -> None:
             member.process.terminate()
         for member in started:
             member.process.wait()
+        sockets.cleanup()
 
 
 if __name__ == "__main__":

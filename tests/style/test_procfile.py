@@ -18,6 +18,7 @@ import pytest
 from etcdpy.server.bootstrap.initial_cluster import NewCluster, plan_new_cluster
 from etcdpy.server.settings import sources
 from etcdpy.server.settings.config import Config
+from tests.harness import macos
 from tests.harness.ports import free_port
 from tests.harness.process import BareMember, Kind
 from tests.style.blocks import Machine
@@ -137,6 +138,22 @@ def test_make_cluster_says_how_to_restart_a_member_that_exits(checkout: Machine)
     again = checkout.start(cluster.output().rpartition(": ")[2], has_defaults=False)
     again.wait_for(checkout.localize("ready at http://127.0.0.1:32379 |"))
     assert all(Path("/proc", pid).exists() for pid in pids[:2])
+
+
+@pytest.mark.slow
+def test_make_cluster_works_on_macos(checkout: Machine) -> None:
+    site = macos.environment(checkout.directory / "site")["PYTHONPATH"]
+    command = f"PYTHONPATH={site}:{ROOT} make cluster"
+    checkout.start(command, has_defaults=False).wait_for("ready at")
+
+
+@pytest.mark.slow
+def test_a_line_of_the_procfile_may_begin_with_a_variable(checkout: Machine) -> None:
+    line = "a: ETCD_NAME=a etcdpy --listen-client-urls {0} --advertise-client-urls {0}"
+    line = line.format("http://127.0.0.1:2379") + " --listen-peer-urls http://127.0.0.1:12380"
+    (checkout.directory / "Procfile").write_text(checkout.localize(line))
+    checkout.start("make cluster", has_defaults=False).wait_for("ready at")
+    assert (checkout.directory / "a.etcd").exists()
 
 
 def test_the_members_have_the_same_keys(tmp_path: Path) -> None:
