@@ -5,7 +5,7 @@ gets a *floor*, which counts for every path below it. To limit the memory, the w
 are folded into floors. That can only overstate what a watch has missed.
 """
 
-from collections import Counter
+from collections import defaultdict
 from collections.abc import Iterable
 from typing import Final
 
@@ -51,39 +51,27 @@ class PastEventPaths:
 
     def _fold(self) -> None:
         """Drop at least half of the marks, so that this is rare."""
-        paths = sorted(filter(None, self.marks), key=len)  # parents first
-        parents = [path.rpartition(b"/")[0] for path in paths]
-        widths = Counter(parents)
-        sizes = dict(widths)  # the number of marks below each directory
+        marks, floors = self.marks, self.floors
+        paths = sorted(filter(None, marks), key=len)  # parents first
+        children: defaultdict[bytes, list[bytes]] = defaultdict(list)
+        for path in paths:
+            children[path.rpartition(b"/")[0]].append(path)
+        # The number of marks below each directory.
+        sizes = {directory: len(below) for directory, below in children.items()}
         for directory in filter(None, reversed(sizes)):
-            sizes[_parent(directory)] += sizes[directory]
+            sizes[directory.rpartition(b"/")[0]] += sizes[directory]
         # A directory's width counts by the share that its children have in all marks below it. An
         # ancestor of a deep and busy tree thus comes late, which spares the quiet paths beside it.
-        ranked = sorted(filter(None, widths), key=lambda one: -(widths[one] ** 2) / sizes[one])
-        gone: set[bytes] = set()  # the directories whose children are dropped
+        ranked = sorted(filter(None, sizes), key=lambda at: -(len(children[at]) ** 2) / sizes[at])
         for directory in ranked:
-            if sizes[b""] <= len(paths) // 2:
+            if len(marks) - 1 <= len(paths) // 2:  # without the root's mark
                 break
-            ancestors = _ancestors(directory)
-            if gone.isdisjoint(ancestors):
-                gone.add(directory)
-                self.floors[directory] = self.marks[directory]
-                for path in ancestors:
-                    sizes[path] -= sizes[directory]
-        for path, parent in zip(paths, parents, strict=True):
-            if parent in gone:
-                gone.add(path)
-                del self.marks[path]
-                self.floors.pop(path, None)
-
-
-def _parent(path: bytes) -> bytes:
-    return path[: path.rfind(b"/")]
-
-
-def _ancestors(path: bytes) -> list[bytes]:
-    ancestors = []
-    while path:
-        path = _parent(path)
-        ancestors.append(path)
-    return ancestors
+            dropped = children.pop(directory, None)
+            if dropped is None:  # an ancestor was folded
+                continue
+            floors[directory] = marks[directory]
+            for path in dropped:
+                del marks[path]
+                floors.pop(path, None)
+                if path in children:
+                    dropped += children.pop(path)

@@ -1,5 +1,6 @@
 """Against an unlimited history, an old watch gets its next event, waits rightly, or gets 401."""
 
+import cProfile
 import random
 from bisect import bisect_left
 from collections import Counter, defaultdict
@@ -10,7 +11,7 @@ import pytest
 
 from etcdpy.base.errors import EtcdError
 from etcdpy.tree.history import EVENTS_MAX, LARGE_BYTES_MAX, History
-from etcdpy.tree.past_event_paths import MARKS_COUNT_MAX, PATH_BYTES_MAX
+from etcdpy.tree.past_event_paths import MARKS_COUNT_MAX, PATH_BYTES_MAX, PastEventPaths
 from etcdpy.tree.snapshot_content import Capture
 from etcdpy.tree.tree import Tree
 from tests.tree import writes
@@ -132,6 +133,17 @@ def test_a_deep_and_busy_tree_costs_no_watch_on_another_path(path_of):
     assert tree.history.marks.floors
     assert [first_index(tree, path, since) for path in [*quiet, b"/1/none"]] == [0] * 4
     assert first_index(tree, path_of(0), since) is None
+
+
+def test_a_fold_takes_a_few_calls_for_each_mark_however_deep_it_is():
+    tree, past = Tree(), PastEventPaths()
+    names = (f"{number:08b}" + "a" * 50 for number in range(MARKS_COUNT_MAX // 50))
+    events = [writes.set_(tree, b"/1/" + "/".join(one).encode(), now_ns=0) for one in names]
+    with cProfile.Profile() as profile:
+        for event in events:
+            past.add(event)
+    assert past.floors
+    assert sum(entry.callcount for entry in profile.getstats()) < 15 * MARKS_COUNT_MAX
 
 
 def test_nothing_is_known_of_the_time_before_an_upgrade_or_a_restore():
