@@ -2,9 +2,9 @@
 
 The twin runs with the blocking object as `self`, so it may use only attributes that both classes
 have, and await only a `Runtime`. Its class is named like the blocking one, with `Async` in front.
+It must not have variadic or positional-only parameters.
 """
 
-import inspect
 from collections.abc import Callable, Coroutine
 from functools import update_wrapper
 from types import FunctionType
@@ -31,20 +31,24 @@ def converting(
 
     If `convert` is a class, it becomes the method's return type.
     """
-    # A copy under the blocking class's name, which Python's errors for wrong arguments show.
-    body = FunctionType(twin.__code__, twin.__globals__, None, twin.__defaults__, twin.__closure__)
-    body.__kwdefaults__ = twin.__kwdefaults__
-    body.__qualname__ = twin.__qualname__.removeprefix("Async")
-
-    def method(self: Any, /, *args: _P.args, **kwargs: _P.kwargs) -> _T:
-        return convert(body(self, *args, **kwargs))
-
-    body.__doc__ = twin.__doc__
-    body.__annotations__ = dict(twin.__annotations__)
-    if isinstance(convert, type):
-        body.__annotations__["return"] = convert
-    update_wrapper(method, body)
-    # From Python 3.12 on, `Mock(spec=Client)` would follow `__wrapped__` and make an AsyncMock.
+    # The parameters are real, as in `dataclasses`. `functools.wraps` would copy a `__signature__`
+    # with its `self`, and `Mock(spec=Client)` would follow a `__wrapped__` and make an AsyncMock.
+    code = twin.__code__
+    positional = code.co_varnames[: code.co_argcount]
+    keywords = code.co_varnames[code.co_argcount :][: code.co_kwonlyargcount]
+    parameters = ", ".join([*positional, "*", *keywords] if keywords else positional)
+    arguments = ", ".join([*positional, *(f"{name}={name}" for name in keywords)])
+    source = f"lambda {parameters}: convert(twin({arguments}))"
+    method: FunctionType = eval(source, {"twin": twin, "convert": convert})
+    # Tracebacks and `inspect.getsource` show the twin.
+    method.__code__ = method.__code__.replace(
+        co_name=code.co_name, co_filename=code.co_filename, co_firstlineno=code.co_firstlineno
+    )
+    update_wrapper(method, twin)
     del vars(method)["__wrapped__"]
-    vars(method)["__signature__"] = inspect.signature(body)
+    method.__qualname__ = twin.__qualname__.removeprefix("Async")
+    method.__defaults__, method.__kwdefaults__ = twin.__defaults__, twin.__kwdefaults__
+    method.__annotations__ = dict(twin.__annotations__)
+    if isinstance(convert, type):
+        method.__annotations__["return"] = convert
     return method

@@ -1,6 +1,7 @@
 """What the clients do without a server: argument checks, signatures, reprs and exceptions."""
 
 import asyncio
+import functools
 import inspect
 import math
 import pickle
@@ -268,6 +269,12 @@ def test_a_method_defined_from_its_twin_looks_like_a_blocking_method():
     assert not inspect.iscoroutinefunction(inspect.unwrap(etcdpy.Client.get))  # as mocks check it
     with etcdpy.Client() as client, pytest.raises(TypeError, match=r"^Auth.get_user\(\) missing"):
         client.auth.get_user()
+
+
+def test_a_decorator_keeps_the_signature_of_a_bound_method():
+    with etcdpy.Client() as client:
+        decorated = functools.wraps(client.get)(lambda *_, **__: None)
+        assert inspect.signature(decorated) == inspect.signature(client.get)
 
 
 def test_results_are_immutable_and_picklable():
