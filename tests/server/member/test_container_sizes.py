@@ -69,8 +69,8 @@ LIMITS = {
     "ListCounts._counts": list_counts.COUNTS_MAX,
     # Compacted entries are removed once they are half of the list.
     "LogView._entries": 2 * (SNAPSHOT_COUNT + CATCH_UP_COUNT),
-    "Marks.floors": past_event_paths.MARKS_COUNT_MAX,
-    "Marks.marks": past_event_paths.MARKS_COUNT_MAX,
+    "PastEventPaths.floors": past_event_paths.MARKS_COUNT_MAX,
+    "PastEventPaths.marks": past_event_paths.MARKS_COUNT_MAX,
     "QueuedBatch.entries": BATCH_VERSIONS,
     "QueuedBatch.links": BATCH_VERSIONS,
     "QueuedBatch.sub_revisions": BATCH_VERSIONS,

@@ -63,7 +63,7 @@ BackupGuard._restore = restore
 """
 #: Defects of the v2 store, by the violation that each causes.
 V2_DEFECTS = {
-    "but its next event is None": "marks.Marks.last_index = lambda *_: 1 << 60",
+    "but its next event is None": "paths.PastEventPaths.last_index = lambda *_: 1 << 60",
     ", and not Change": "history.History.covers = lambda *_: True",
     "for outages of": "expiry.Expiry.postpone = lambda *_: False",
     "s overdue": "outages.GAP_NS_MIN = 0",
@@ -153,7 +153,8 @@ def test_the_checker_notices_two_holders_and_a_repeated_write():
 
 @pytest.mark.parametrize("violation", V2_DEFECTS)
 def test_the_checker_notices_wrong_v2_watches_and_ttls(violation):
-    defect = f"from etcdpy.tree import expiry, history, marks, outages; {V2_DEFECTS[violation]}"
+    modules = "expiry, history, outages, past_event_paths as paths"
+    defect = f"from etcdpy.tree import {modules}; {V2_DEFECTS[violation]}"
     run = simulate(V2_SEED, SHORT_HISTORY_SEED, program=("-c", BROKEN.format(defect)))
     assert violation in run.stdout, run
 
