@@ -3,9 +3,9 @@
 Each increment of the store index is exactly one event, refreshes included. Event indexes therefore
 have no gaps, and the newest one equals the store index.
 
-Unlike in etcd, a watch from an older index fails only if it may have missed an event (see `marks`),
-and large values leave the history before their events do. Neither affects the result of a command,
-so members may differ in both.
+Unlike in etcd, a watch from an older index fails only if it may have missed an event (see
+`past_event_paths`), and large values leave the history before their events do. Neither affects the
+result of a command, so members may differ in both.
 Source: spec/v2/watch.md sections 3 (history) and 4.
 """
 

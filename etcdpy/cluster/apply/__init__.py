@@ -12,6 +12,6 @@ This package does not know what they store.
     quarantine          takes the member out of service when its log conflicts with the leader's
 
 A write passes through `Proposer.propose`, consensus and `EntryApplier.apply`. The state machine's
-`apply` returns a result or UNFINISHED. The result goes to `Outcome.set_result`, and watchers are
-notified last.
+`apply` returns a result or UNFINISHED. The result goes to `ResultReceiver.set_result`, and
+watchers are notified last.
 """

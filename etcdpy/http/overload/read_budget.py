@@ -52,8 +52,8 @@ class ReadBudget:
         """`soon` is the event loop's `call_soon`."""
         self._soon = soon
         self.clock = clock
-        # FairQueue are charged by it. A quiet connection would otherwise pay for a preemption
-        # during its turn, and wait until each of a hundred others has used as much.
+        # Turns are charged by it. A quiet connection would otherwise pay for a preemption during
+        # its turn, and wait until each of a hundred others has used as much.
         self.cpu_clock: Callable[[], float] = thread_time
         self.waiting: FairQueue[Callable[[], None]] = FairQueue()
         self.held_bytes = 0  # in all backlogs

@@ -77,7 +77,7 @@ class InOrderWrite:
 
 
 class _Unwanted:
-    """An `ResultReceiver` that discards the result."""
+    """A `ResultReceiver` that discards the result."""
 
     def done(self) -> bool:
         return True

@@ -1,6 +1,6 @@
 """Creates, lists and verifies the segment files of the write-ahead log.
 
-Appending is in `wal`; this module never changes data that is already durable.
+Appending is in `writer`; this module never changes data that is already durable.
 
 A segment's header is written to a temporary file, which is synced and then renamed. A segment
 therefore never has a torn header, and a crash during creation leaves only a `.tmp` file.
