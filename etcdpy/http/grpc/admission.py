@@ -40,6 +40,9 @@ if TYPE_CHECKING:
 
 #: The widest stream window, which fits a whole message of the default maximum size.
 STREAM_WINDOW: Final = 4 * 1024 * 1024
+#: A connection with wide windows is expected to send at least this many requests at once. A burst
+#: beyond the expectations of all connections is rejected, while a narrow window only delays it.
+BURST_MIN: Final = 32
 #: Messages of one client that are dispatched in one event loop iteration: a few milliseconds.
 CONCURRENT_MESSAGES_MAX: Final = 100
 
@@ -202,7 +205,7 @@ class Admission:
         if memory is not None and not memory.is_busy:
             window = min(max(self.window, 1 << size.bit_length()), STREAM_WINDOW)
             self._wide_count = self.account.peak_count
-            expected_bytes = min(window * self._wide_count, CONNECTION_BYTES_MAX)
+            expected_bytes = min(window * max(self._wide_count, BURST_MIN), CONNECTION_BYTES_MAX)
             self._wide.add(sender, expected_bytes, memory.early_bytes_max // 2)
             self.set_window(sender, window)
 

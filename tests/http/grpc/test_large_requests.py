@@ -3,6 +3,7 @@
 import pytest
 
 from etcdpy.http.grpc import receive_queue
+from etcdpy.http.grpc.admission import BURST_MIN
 from etcdpy.http.grpc.messages import pack
 from etcdpy.http.http2.frames import INTERNAL_ERROR, REFUSED_STREAM
 from etcdpy.http.overload.large_requests import SMALL_BYTES_MAX
@@ -50,12 +51,12 @@ def test_only_the_first_large_request_of_a_connection_needs_a_round_trip(path):
 
 
 def test_the_most_recent_connections_have_wide_windows_and_a_burst_counts_more():
-    server = Server()
+    server = Server(BURST_MIN * MEMORY_BYTES)
     clients = [server.connect() for _ in range(10)]
     for client in clients:
         warm_up(server, client)
     assert [window_of(one) > SIZE for one in clients] == [False] * 4 + [True] * 6
-    warm_up(server, clients[0], 4)
+    warm_up(server, clients[0], 4 * BURST_MIN)
     assert [window_of(one) > SIZE for one in clients] == [True] + [False] * 7 + [True] * 2
     clients[0].server.connection_lost(None)
     server.clients.remove(clients[0])
@@ -74,7 +75,20 @@ def test_repeated_bursts_of_many_connections_are_never_rejected():
         assert server.finish() == {("0", ""): 100 * round_number}
 
 
-def test_what_arrives_unexpectedly_and_does_not_fit_is_rejected():
+def test_a_sudden_burst_of_connections_that_have_sent_single_requests_is_not_rejected():
+    server = Server()
+    clients = [server.connect() for _ in range(6)]
+    for client in clients:
+        warm_up(server, client)
+    for client in clients * 20:
+        server.put(client)
+    server.send(is_waiting=False)
+    assert server.finish() == {("0", ""): 6 + 120}
+
+
+@pytest.mark.interpreted
+def test_what_arrives_unexpectedly_and_does_not_fit_is_rejected(monkeypatch):
+    monkeypatch.setattr("etcdpy.http.grpc.admission.BURST_MIN", 1)
     server = Server()
     clients = [server.connect() for _ in range(6)]
     for client in clients:

@@ -9,7 +9,7 @@ from tests.http.grpc.client import Client
 from tests.http.grpc.services import LATE
 
 SIZE = 50_000
-#: Apart from the reserves, 18 requests are received and 6 are served. Six windows are wide.
+#: Apart from the reserves, 18 requests are received and 6 are served. One window is wide.
 MEMORY_BYTES = 33 * SIZE
 TOO_MANY = ("8", "etcdserver: too many requests")
 
