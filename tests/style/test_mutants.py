@@ -56,6 +56,12 @@ def test_the_closest_module_of_the_nearest_folder_is_first():
     assert related_tests(ROOT, "etcdpy/base/bolt/new.py")[0] == "tests/base/test_bolt.py"
 
 
+def test_the_package_s_own_tests_and_those_that_import_a_file_follow_its_folder():
+    modules = related_tests(ROOT, "etcdpy/http/overload/large_requests.py")
+    assert modules[0].startswith("tests/http/overload/")
+    assert {"tests/http/test_fuzz.py", "tests/http/grpc/test_large_requests.py"} < set(modules)
+
+
 @pytest.fixture
 def project(tmp_path, monkeypatch):
     files = {

@@ -32,7 +32,10 @@ def copy_project(root: Path, copy: Path) -> None:
 
 
 def related_tests(root: Path, path: str) -> list[str]:
-    """Return the test modules of a file's folder, or else of the nearest parent, closest first."""
+    """Return the test modules of a file's folder, or else of the nearest parent, closest first.
+
+    Then follow those of its top package, and any others there that import the file.
+    """
     source = Path(path)
     folders = Path("tests", *source.parts[1:]).parents
     modules = next(found for one in folders if (found := sorted((root / one).glob("test_*.py"))))
@@ -45,7 +48,16 @@ def related_tests(root: Path, path: str) -> list[str]:
         )
         return name == source.stem, bool(imported.search(module.read_text())), similarity
 
-    return [str(one.relative_to(root)) for one in sorted(modules, key=closeness, reverse=True)]
+    package = root / "tests" / source.parts[1]
+    others = [
+        one
+        for one in sorted(package.rglob("test_*.py"))
+        if one not in modules and (one.parent == package or imported.search(one.read_text()))
+    ]
+    ordered = [
+        one for part in (modules, others) for one in sorted(part, key=closeness, reverse=True)
+    ]
+    return [str(one.relative_to(root)) for one in ordered]
 
 
 def run_mutant(copy: Path, mutant: Mutant, timeout_s: float) -> str:
