@@ -6,6 +6,7 @@ To add text to the report, a test calls `record_property("tally", text)`.
 import gc
 import logging
 import os
+import signal
 from collections import defaultdict
 from collections.abc import Generator, Iterator
 from contextlib import suppress
@@ -72,6 +73,9 @@ def pytest_configure(config: pytest.Config) -> None:
     # A failed `check_balance` raises in the members that tests start, as it does in this process.
     filters = [os.environ.get("PYTHONWARNINGS"), f"error:{UNBALANCED}"]
     os.environ["PYTHONWARNINGS"] = ",".join(filter(None, filters))
+    # Under nohup, the programs that tests start would inherit the ignored signal, but no handler.
+    if signal.getsignal(signal.SIGHUP) is signal.SIG_IGN:
+        signal.signal(signal.SIGHUP, lambda *_: None)
 
 
 @pytest.fixture(scope="module", autouse=True)
