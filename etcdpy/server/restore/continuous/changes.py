@@ -118,7 +118,6 @@ class ChangeCollector:
         self._puts: list[Change] = []
         self._deletions: list[Change] = []  # the first ones
         self._deleted, self._marked = list[bytes](), list[bytes]()
-        self._is_range = False
         self._marks = state.replayer.marks
         self._events: list[events.Event] = []
         self._had_path = state.tree.find_node(path) is not None
@@ -146,7 +145,6 @@ class ChangeCollector:
         self._deleted.append(key)
         if len(self._deleted) <= LISTED_DELETIONS_MAX:
             action, lease, request = "delete", 0, command.decoded
-            self._is_range = isinstance(request, DeleteRangeRequest) and bool(request.range_end)
             if isinstance(request, LeaseRevoke):  # only the leader's revocation has a term
                 action, lease = "expire" if request.term else "revoke", request.id
             self._deletions.append(Change("v3", action, key, lease=lease, user=user))
@@ -177,10 +175,9 @@ class ChangeCollector:
             return
         time_ms = next(time_ms for time_ms, mark in segment.marks if mark >= index)
         first, keys, run = changes[0], self._deleted or self._marked, None
-        if keys and first.action in ("put", "delete") and not self._is_range:
+        if keys and first.action in ("put", "delete") and not target:
             run = first.api, family_of(min(keys)), first.user
-        effects = self._deleted, self._marked
-        self._deleted, self._marked, self._is_range = [], [], False
+        effects, self._deleted, self._marked = (self._deleted, self._marked), [], []
         moment = time_ms, index, self._state.store.revision
         self._report(Changes(*moment, changes, *effects, run, touches, manner, target))
 
@@ -199,7 +196,6 @@ class ChangeCollector:
         self._touches = [touch for one in self._events for touch in self.tree_copy.apply(one)]
         self._events.clear()
         self._deleted = [one.key for one in changes if one.action != "put"]
-        self._is_range = any(key.endswith(b"/") for key in self._deleted)
         self._had_path, self._node_count = tree.find_node(self._path) is not None, tree.usage.keys
         if len(changes) > LISTED_DELETIONS_MAX and all(one.key_count for one in changes):
             keys = sorted(one.key for one in changes)
