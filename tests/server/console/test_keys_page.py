@@ -230,7 +230,7 @@ def test_unsaved_text_survives_an_update_navigation_and_a_new_login(etcd: Etcd, 
     keys.log_in("alice", "alice")
     keys.edit("unsaved")
     etcd.client.delete("/app/a")
-    expect(page.get_by_text("has changed since you began editing")).to_be_visible()
+    expect(page.get_by_text("This key no longer exists. Save asks")).to_be_visible()
     page.get_by_role("link", name="Overview").click()
     page.get_by_role("link", name="Keys", exact=True).click()
     page.get_by_role("link", name="/app/a").click()
