@@ -26,6 +26,7 @@ MORE = {
     "the owners of most tokens delete them after a loop did": 71,
     "a loop begins with a key that was created seconds before": 60195,
     "a loop passes a token that its owner has just deleted": 60197,
+    "hosts come and go before and after their directory is deleted": 62010,
 }
 #: A seed for each known fault of version 0.4.0, and the words in which it fails.
 FAULTS = {

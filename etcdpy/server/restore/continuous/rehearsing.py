@@ -44,14 +44,16 @@ class Rehearsal:
                 if key.startswith(prefix)
                 and (one.kind is Kind.REVOKED or self._is_valid(one.api, target.before.limit))
             ]
-            count = sum(target.is_due(one.api, overwrites=one.is_unfinished) for target in targets)
-            if not count and one.kind is Kind.DELETED and not one.is_weak:
-                due = [target for target in targets if target.is_due(one.api, overwrites=True)]
-                if all(target.now and not target.was_restored for target in due):
+            due = [each for each in targets if each.is_due(one.api, overwrites=one.is_unfinished)]
+            if not due and one.kind is Kind.DELETED and not one.is_weak:
+                forced = [each for each in targets if each.is_due(one.api, overwrites=True)]
+                if all(each.now and not each.was_restored for each in forced):
                     one.mark_rewritten()
-                    count = len(due)
+                    due = forced
             # Routine changes around an accident are no line for a part of that accident.
-            one.key_count = 0 if one.is_weak and count > one.key_count else count
+            has_bulk = not one.is_bulk and any(each.is_bulk for each in due)
+            has_others = has_bulk or len(due) > one.key_count
+            one.key_count = 0 if one.is_weak and has_others else len(due)
 
     def _is_valid(self, api: str, limit: int) -> bool:
         return not limit or (limit in self.leases if api == "v3" else limit > time.time_ns())
