@@ -157,6 +157,21 @@ def test_hosts_that_come_and_go_do_not_make_a_loop_a_queue(app):
     assert output.count("--") == output.count("--all") == 1
 
 
+@both_apis
+def test_hosts_that_come_and_go_have_no_line_for_their_deleted_directory(app):
+    app.put("hosts/a hosts/b hosts/c")
+    for number in range(8):
+        if number == 4:
+            app.delete("hosts/")
+        app.put(f"hosts/{number}")
+        app.delete(f"hosts/{number}")
+    lines = [one[2] for one in app.listed()]
+    covering = [words for words in lines if f"+ {app.root}/hosts/a" in app.ctl(*words, "--dry-run")]
+    assert covering == lines[-1:]
+    app.undo()
+    assert app.get("hosts/a hosts/b hosts/c hosts/1") == ["old", "old", "old", ""]
+
+
 @pytest.mark.parametrize("api", [3])
 def test_transfers_beside_a_deployment_stay_whole(app):
     app.put("a b c d bank/x bank/y bank/z")
@@ -243,6 +258,27 @@ def test_deleted_keys_that_now_have_defaults_are_listed_until_they_are_restored(
     assert app.get("dir/a dir/b dir/c") == ["old"] * 3
     app.put("dir/a dir/b dir/c", "new")
     assert not any("--deleted" in words for *_, words in app.listed())
+
+
+@both_apis
+@pytest.mark.parametrize(("default", "count"), [("old", 4), ("default", 6)])
+def test_a_loop_over_keys_and_a_directory_is_listed_when_they_have_defaults(app, default, count):
+    app.put("a b c dir/x e f")
+    app.delete("a b c dir/ e f")
+    app.put("a b", default)
+    app.put("c dir/x e f", "default")
+    assert f"{count} changed" in app.undo("--overwrite")
+    assert app.get("a b c dir/x e f") == ["old"] * 6
+
+
+@pytest.mark.parametrize("api", [2])
+def test_a_loop_over_keys_and_a_directory_with_ttls_is_listed(app):
+    app.ctl("mkdir", "@/dir", "--ttl=9000")
+    app.put("a b c dir/x e f", "old", "--ttl=9000")
+    app.delete("a b c dir/ e f")
+    app.put("a b", "new", "--ttl=9000")
+    assert "5 added" in app.undo()  # with the directory
+    assert app.get("a c dir/x e f") == ["new", "old", "old", "old", "old"]
 
 
 @pytest.mark.parametrize("api", [3])

@@ -6,7 +6,7 @@ import time
 from etcdpy.server.restore.continuous.accidents import Accident, Kind
 from etcdpy.server.restore.continuous.changes import Changes
 from etcdpy.server.restore.continuous.spooling import Spool
-from etcdpy.server.restore.continuous.undoing import Undo
+from etcdpy.server.restore.continuous.undoing import Target, Undo
 
 
 class Rehearsal:
@@ -50,10 +50,16 @@ class Rehearsal:
                 if all(each.now and not each.was_restored for each in forced):
                     one.mark_rewritten()
                     due = forced
-            # Routine changes around an accident are no line for a part of that accident.
-            has_bulk = not one.is_bulk and any(each.is_bulk for each in due)
-            has_others = has_bulk or len(due) > one.key_count
-            one.key_count = 0 if one.is_weak and has_others else len(due)
+            one.key_count = 0 if one.is_weak and _repeats_others(one, due) else len(due)
 
     def _is_valid(self, api: str, limit: int) -> bool:
         return not limit or (limit in self.leases if api == "v3" else limit > time.time_ns())
+
+
+def _repeats_others(run: Accident, due: list[Target]) -> bool:
+    """Return whether the command of a weak run would revert an accident that it only surrounds."""
+    bulk_count = 0 if run.is_bulk else sum(target.is_bulk for target in due)
+    if bulk_count == len(due) or (bulk_count and run.kind is Kind.DELETED):
+        return True
+    # Any other run may be a loop that deletes directories too.
+    return len(due) > run.key_count + (bulk_count if run.kind is Kind.REWRITTEN else 0)
