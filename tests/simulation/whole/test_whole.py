@@ -99,14 +99,19 @@ def test_the_same_seed_gives_the_same_trace():
 
 
 #: Scenarios that show a fault of the product which is not fixed yet. Timing decides their result.
-OPEN_FAULTS = {"links.a_leader_keeps_its_term_while_its_links_are_full_for_minutes"}
+#: `make qualify` fails for each one that `tools/qualify/parts.py` does not allow.
+OPEN_FAULTS = {
+    "links.a_leader_keeps_its_term_while_its_links_are_full_for_minutes": (
+        "a leader can lose its term on full links of 16 kbit/s"
+    )
+}
 
 
 @pytest.mark.parametrize("name", directed.list_names())
 def test_directed_scenario(name):
     run = simulate(name)
     if run.returncode and name in OPEN_FAULTS:
-        pytest.xfail("the product has this fault")
+        pytest.xfail(OPEN_FAULTS[name])
     assert run.returncode == 0, run.stdout + run.stderr
 
 

@@ -76,6 +76,20 @@ async def a_leader_keeps_its_term_while_its_links_are_full_for_minutes(seed: int
     return await _overload_links(seed, 90.0)
 
 
+async def a_leader_keeps_its_term_on_full_links_of_128_kbit_s(seed: int) -> World:
+    """This is the lowest rate that the manual promises. The clients write twice as much."""
+    world, leader, followers = await _create(seed)
+    term, value = await _term_of(leader), b64encode(bytes(8000)).decode()
+    for follower in followers:
+        for one, to in permutations((leader, follower)):
+            LINKS[one.machine.ip, to.machine.ip].bytes_per_s = 16_000
+    for _ in range(480):
+        world.spawn(leader.call("kv/put", key="eA==", value=value))
+        await asyncio.sleep(0.25)
+    await _expect_term(world, term)
+    return world
+
+
 async def _overload_links(seed: int, overload_s: float) -> World:
     world, leader, followers = await _create(seed)
     term, value = await _term_of(leader), b64encode(bytes(2000)).decode()
