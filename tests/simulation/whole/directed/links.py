@@ -78,11 +78,9 @@ async def a_leader_keeps_its_term_while_its_links_are_full_for_minutes(seed: int
 
 async def a_leader_keeps_its_term_on_full_links_of_128_kbit_s(seed: int) -> World:
     """This is the lowest rate that the manual promises. The clients write twice as much."""
-    world, leader, followers = await _create(seed)
+    world, leader, _ = await _create(seed)
     term, value = await _term_of(leader), b64encode(bytes(8000)).decode()
-    for follower in followers:
-        for one, to in permutations((leader, follower)):
-            LINKS[one.machine.ip, to.machine.ip].bytes_per_s = 16_000
+    _narrow_member(world, leader, 16_000)
     for _ in range(480):
         world.spawn(leader.call("kv/put", key="eA==", value=value))
         await asyncio.sleep(0.25)
@@ -106,20 +104,15 @@ async def _overload_links(seed: int, overload_s: float) -> World:
         if await relieve():
             fail(f"the links were widened {when}")
 
-    def narrow(node: Node, bytes_per_s: int) -> None:
-        for ends in permutations(world.nodes, 2):
-            if node in ends:
-                LINKS[ends[0].machine.ip, ends[1].machine.ip].bytes_per_s = bytes_per_s
-
-    narrow(leader, faults.NARROW_RATES[0])
+    _narrow_member(world, leader, faults.NARROW_RATES[0])
     await expect_no_excuse(followers, "without load")
-    narrow(leader, 0)
-    narrow(followers[0], faults.NARROW_RATES[0])
+    _narrow_member(world, leader, 0)
+    _narrow_member(world, followers[0], faults.NARROW_RATES[0])
     world.spawn(overload())
     await expect_no_excuse([leader, followers[1]], "beside a follower with full links")
-    narrow(followers[0], 0)
+    _narrow_member(world, followers[0], 0)
     await world.expect_service(world.nodes, "on wide links")
-    narrow(leader, faults.NARROW_RATES[0])
+    _narrow_member(world, leader, faults.NARROW_RATES[0])
     await asyncio.sleep(10.0)
     relieve = faults.watch_overload(world)
     await world.expect_service(followers, "beside full links", relieve, overload_s)
@@ -167,6 +160,12 @@ def _narrow(world: World, bytes_per_s: int) -> Link:
     for one, to in permutations(world.nodes, 2):
         LINKS[one.machine.ip, to.machine.ip] = link
     return link
+
+
+def _narrow_member(world: World, node: Node, bytes_per_s: int) -> None:
+    for ends in permutations(world.nodes, 2):
+        if node in ends:
+            LINKS[ends[0].machine.ip, ends[1].machine.ip].bytes_per_s = bytes_per_s
 
 
 async def _write_values(node: Node, rounds: int) -> None:
