@@ -22,7 +22,7 @@ log = logging.getLogger("etcdpy.etcdserver.api.v2http")
 #: A value up to this size is rendered in one step, which takes 40 ms if it is binary.
 INLINE_VALUE_BYTES_MAX: Final = 1024 * 1024
 #: The same for a stream that is behind. The longer step makes writers wait, so it catches up.
-_CATCH_UP_VALUE_BYTES_MAX: Final = 4 * INLINE_VALUE_BYTES_MAX
+CATCH_UP_VALUE_BYTES_MAX: Final = 4 * INLINE_VALUE_BYTES_MAX
 #: The time limit for the slices of one event loop iteration.
 _STEP_S_MAX: Final = 0.04
 
@@ -69,7 +69,7 @@ class LargeBodies:
         self._tree = tree
         self._index = 0  # the store index when the next step was scheduled
         self._bodies: dict[Hashable, _Body] = {}  # the oldest first
-        self._is_urgent = self._has_long_step = False
+        self._is_urgent = False
 
     def render_event(self, event: Event, exchange: Exchange, send: Callable[[bytes], None]) -> None:
         """Call `send` later with the event's JSON line."""
@@ -95,20 +95,6 @@ class LargeBodies:
     def hurry(self) -> None:
         """Use the whole time limit of each step, until no body is left."""
         self._is_urgent = True
-
-    def claim_long_step(self, event: Event) -> bool:
-        """Return whether a stream that is behind may render this large event at once.
-
-        Only one may in each loop iteration, or their pauses would add up to an election timeout.
-        """
-        if self._has_long_step or is_large(event, _CATCH_UP_VALUE_BYTES_MAX):
-            return False
-        self._has_long_step = True
-        running_loop().call_soon(self._end_long_step)
-        return True
-
-    def _end_long_step(self) -> None:
-        self._has_long_step = False
 
     def _schedule(self) -> None:
         self._index = self._tree.index

@@ -17,7 +17,7 @@ from etcdpy.http.usage.usage import WatchUsage
 from etcdpy.server.replica.notifier import SLICE_S
 from etcdpy.server.v2.events import render_event
 from etcdpy.server.v2.heartbeat import Heartbeat
-from etcdpy.server.v2.large_bodies import LargeBodies, is_large
+from etcdpy.server.v2.large_bodies import CATCH_UP_VALUE_BYTES_MAX, LargeBodies, is_large
 from etcdpy.tree.event import Event
 from etcdpy.tree.tree import Tree
 from etcdpy.tree.watch import PENDING_MAX, Watcher, values_of
@@ -240,11 +240,11 @@ class WatchFeed:
         return watcher.is_stream and (watcher.pending_count > 0 or not watcher.is_registered)
 
     def _send(self, events: list[Event]) -> None:
-        exchange, bodies = self._exchange, self._large_bodies
+        exchange = self._exchange
         last = events[-1]  # a step ends with its first large event
-        if is_large(last) and not (self._is_behind() and bodies.claim_long_step(last)):
+        if is_large(last) and (is_large(last, CATCH_UP_VALUE_BYTES_MAX) or not self._is_behind()):
             self._is_rendering = True
-            bodies.render_event(last, exchange, self._send_large)
+            self._large_bodies.render_event(last, exchange, self._send_large)
             events = events[:-1]
         if not events:
             return

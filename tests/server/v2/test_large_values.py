@@ -225,26 +225,29 @@ def test_a_stream_that_starts_in_the_past_gets_long_steps_too(
     assert max(escaped) >= MIB
 
 
+@pytest.mark.parametrize("keys", [b"aaa", b"abc"])
 @pytest.mark.interpreted
-def test_several_streams_with_a_backlog_do_not_add_up_their_long_steps(
-    server: ServerThread, escaped: list[int], monkeypatch: pytest.MonkeyPatch
+def test_several_streams_with_a_backlog_all_get_their_long_steps(
+    server: ServerThread, escaped: list[int], monkeypatch: pytest.MonkeyPatch, keys: bytes
 ) -> None:
-    """Together, they would pause a leader for an election timeout."""
+    """One that had to take slices would fall behind the others, and then lose events."""
     monkeypatch.setattr(large_bodies, "_STEP_S_MAX", 0)
     with ExitStack() as stack:
-        streams = [stack.enter_context(connect(server.port)) for _ in range(3)]
-        for number, stream in enumerate(streams):
-            stream.sendall(request(target=b"/v2/keys/%d?wait=true&stream=true" % number))
+        streams = [stack.enter_context(connect(server.port)) for _ in keys]
+        for key, stream in zip(keys, streams, strict=True):
+            stream.sendall(
+                request(target=b"/v2/keys/%c?wait=true&stream=true&recursive=true" % key)
+            )
         wait_until(lambda: server.backend.tree.hub.count == 3, DEADLINE_S, "they are watching")
-        last_events = []
-        for number in range(3):
-            for value in (b"%d" % number + BINARY, b"v", b"last"):
-                store(server, b"/%d" % number, value)
-            last_events.append(last_event(server))
+        last_events = {}
+        for key in set(keys):
+            store(server, b"/%c/large" % key, b"%c" % key + BINARY)
+            store(server, b"/%c/last" % key, b"v")
+            last_events[key] = last_event(server)
         exchange(server.port, put(b"/v2/keys/other", b"value=v"))  # which wakes them together
-        for stream, last in zip(streams, last_events, strict=True):
-            read_events(stream, last)
-    assert max(escaped) < 2 * MIB
+        for key, stream in zip(keys, streams, strict=True):
+            read_events(stream, last_events[key])
+    assert escaped == [len(last_events) * (1 + len(BINARY))]
 
 
 def test_writes_do_not_outrun_the_history_while_an_event_is_rendered(server: ServerThread) -> None:
