@@ -70,3 +70,40 @@ def test_the_fixtures_work_in_tests_that_patch(tmp_path: Path) -> None:
     shutil.copy(Path(__file__).with_name("patching_suite.py"), tmp_path / "test_suite.py")
     plugins = ("-p", "pyfakefs.pytest_plugin", "-p", "pytest_timeout", "--timeout=60")
     assert " passed" in run_pytest(tmp_path, *plugins)
+
+
+FREEZING_SUITE = """
+import datetime
+import pytest
+from freezegun import freeze_time
+{imports}
+
+@pytest.fixture
+def frozen():
+    with freeze_time("2001-01-01"):
+        yield
+
+def test_the_first_server_starts_at_a_frozen_time(frozen{fixture}):
+    {start}
+
+def test_a_model_can_have_a_datetime_field():
+    import pydantic
+
+    class Event(pydantic.BaseModel):
+        at: datetime.datetime
+
+    assert Event(at="2020-01-01T00:00:00").at.year == 2020
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("imports", "fixture", "start"),
+    [("", ", etcd", "pass"), ("import etcdpy", "", "with etcdpy.Server(): pass")],
+)
+def test_a_server_that_starts_at_a_frozen_time_leaves_pydantic_usable(
+    tmp_path: Path, imports: str, fixture: str, start: str
+) -> None:
+    suite = FREEZING_SUITE.format(imports=imports, fixture=fixture, start=start)
+    (tmp_path / "test_suite.py").write_text(suite)
+    assert "2 passed" in run_pytest(tmp_path)
