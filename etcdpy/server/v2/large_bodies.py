@@ -21,10 +21,10 @@ log = logging.getLogger("etcdpy.etcdserver.api.v2http")
 
 #: A value up to this size is rendered in one step, which takes 40 ms if it is binary.
 INLINE_VALUE_BYTES_MAX: Final = 1024 * 1024
-#: The same for a stream that is behind. The longer step makes writers wait, so it catches up.
-CATCH_UP_VALUE_BYTES_MAX: Final = 4 * INLINE_VALUE_BYTES_MAX
-#: The time limit for the slices of one event loop iteration.
-_STEP_S_MAX: Final = 0.04
+#: The same for a watch that is behind. The longer step makes writers wait, so it catches up.
+_CATCH_UP_VALUE_BYTES_MAX: Final = 4 * INLINE_VALUE_BYTES_MAX
+#: The time limit for the slices of one event loop iteration: a fifth of an election timeout.
+_STEP_S_MAX: Final = 0.2
 
 
 def is_large(event: Event, bytes_max: int = INLINE_VALUE_BYTES_MAX) -> bool:
@@ -67,15 +67,21 @@ class LargeBodies:
 
     def __init__(self, tree: Tree) -> None:
         self._tree = tree
-        self._index = 0  # the store index when the next step was scheduled
+        self._index = 0  # the lowest store index of a body since there was none
         self._bodies: dict[Hashable, _Body] = {}  # the oldest first
-        self._is_urgent = False
+
+    def takes(self, event: Event) -> bool:
+        """Return whether a watch's event must be rendered here, and not in one step."""
+        return is_large(event) and (
+            event.index == self._tree.index or is_large(event, _CATCH_UP_VALUE_BYTES_MAX)
+        )
 
     def render_event(self, event: Event, exchange: Exchange, send: Callable[[bytes], None]) -> None:
         """Call `send` later with the event's JSON line."""
         self.render(
             (event.action, event.node, event.prev_node), render_event_pieces(event), exchange, send
         )
+        self._index = min(self._index, event.index)
 
     def render(
         self,
@@ -89,33 +95,21 @@ class LargeBodies:
         If the client has left by then, the body may be empty.
         """
         if not self._bodies:
-            self._schedule()
+            self._index = self._tree.index
+            running_loop().call_soon(self._run)
         self._bodies.setdefault(key, _Body(pieces)).clients.append((exchange, send))
 
-    def hurry(self) -> None:
-        """Use the whole time limit of each step, until no body is left."""
-        self._is_urgent = True
-
-    def _schedule(self) -> None:
-        self._index = self._tree.index
-        running_loop().call_soon(self._run)
-
     def _run(self) -> None:
-        """Advance once, and once more for each write since the last step.
+        """Advance once, or until the time limit if a later write has been applied.
 
         Otherwise the writes of a busy member would push a waiting watch out of the history.
         """
         due_s = time.perf_counter() + _STEP_S_MAX
-        count = 1 + max(0, self._tree.index - self._index)
-        while count > 0 or self._is_urgent:
-            count -= 1
+        self._advance()
+        while self._bodies and self._index != self._tree.index and time.perf_counter() < due_s:
             self._advance()
-            if not self._bodies or time.perf_counter() >= due_s:
-                break
         if self._bodies:
-            self._schedule()
-        else:
-            self._is_urgent = False
+            running_loop().call_soon(self._run)
 
     def _advance(self) -> None:
         key, body = next(iter(self._bodies.items()))

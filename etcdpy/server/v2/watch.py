@@ -17,7 +17,7 @@ from etcdpy.http.usage.usage import WatchUsage
 from etcdpy.server.replica.notifier import SLICE_S
 from etcdpy.server.v2.events import render_event
 from etcdpy.server.v2.heartbeat import Heartbeat
-from etcdpy.server.v2.large_bodies import CATCH_UP_VALUE_BYTES_MAX, LargeBodies, is_large
+from etcdpy.server.v2.large_bodies import LargeBodies
 from etcdpy.tree.event import Event
 from etcdpy.tree.tree import Tree
 from etcdpy.tree.watch import PENDING_MAX, Watcher, values_of
@@ -215,10 +215,7 @@ class WatchFeed:
         self._has_backlog = watcher.pending_count > 0
         if self._has_backlog:
             self._replays.backlog.hold(watcher)
-        is_behind = self._is_behind()
-        if is_behind and self._is_rendering:  # writers of large values would outrun single slices
-            self._large_bodies.hurry()
-        elif is_behind and not self._is_paused:
+        if (self._has_backlog or not watcher.is_registered) and not self._is_paused:
             self._replays.add(self)
 
     def replay(self, tree: Tree) -> None:
@@ -234,15 +231,10 @@ class WatchFeed:
         else:
             self.wake()
 
-    def _is_behind(self) -> bool:
-        """Return whether this is a stream with more events, pending or in the history."""
-        watcher = self.watcher
-        return watcher.is_stream and (watcher.pending_count > 0 or not watcher.is_registered)
-
     def _send(self, events: list[Event]) -> None:
         exchange = self._exchange
         last = events[-1]  # a step ends with its first large event
-        if is_large(last) and (is_large(last, CATCH_UP_VALUE_BYTES_MAX) or not self._is_behind()):
+        if self._large_bodies.takes(last):
             self._is_rendering = True
             self._large_bodies.render_event(last, exchange, self._send_large)
             events = events[:-1]

@@ -250,6 +250,18 @@ def test_several_streams_with_a_backlog_all_get_their_long_steps(
     assert escaped == [len(last_events) * (1 + len(BINARY))]
 
 
+@pytest.mark.interpreted
+def test_a_step_ends_at_its_time_limit_even_for_a_watch_that_is_behind(
+    server: ServerThread, escaped: list[int], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(large_bodies, "_STEP_S_MAX", 0)
+    store(server, b"/f", b"<" * (4 * MIB + 1))
+    target = b"/v2/keys/f?wait=true&waitIndex=%d" % server.backend.tree.index
+    store(server, b"/f", b"next")
+    assert len(exchange(server.port, request(target=target)).data) > 4 * MIB
+    assert max(escaped) < MIB // 4
+
+
 def test_writes_do_not_outrun_the_history_while_an_event_is_rendered(server: ServerThread) -> None:
     """A watch that resumes after the event would get error 401."""
     tree = server.backend.tree
@@ -267,6 +279,29 @@ def test_writes_do_not_outrun_the_history_while_an_event_is_rendered(server: Ser
     reply = exchange(server.port, request(target=b"/v2/keys/f?wait=true&waitIndex=%d" % since))
     assert len(reply.data) > 4 * MIB
     assert 0 < tree.index - since < 1000
+
+
+@pytest.mark.parametrize(
+    ("size", "step_s"), [(4 * MIB, 0), (4 * MIB + 1, DEADLINE_S)], ids=["at once", "in long steps"]
+)
+@pytest.mark.interpreted
+def test_a_long_poll_that_is_behind_makes_writers_wait(
+    server: ServerThread,
+    escaped: list[int],
+    monkeypatch: pytest.MonkeyPatch,
+    size: int,
+    step_s: float,
+) -> None:
+    """The history keeps only a few such events, so the client's next watch would get error 401."""
+    monkeypatch.setattr(large_bodies, "_STEP_S_MAX", step_s)
+    store(server, b"/f", b"<" * size)
+    target, line = (
+        b"/v2/keys/f?wait=true&waitIndex=%d" % server.backend.tree.index,
+        last_event(server),
+    )
+    store(server, b"/f", b"next")
+    assert unchunked(exchange(server.port, request(target=target)).data)[1] == line
+    assert len(escaped) == 1
 
 
 @pytest.mark.parametrize(
