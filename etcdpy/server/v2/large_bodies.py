@@ -96,20 +96,25 @@ class LargeBodies:
         """
         if not self._bodies:
             self._index = self._tree.index
-            running_loop().call_soon(self._run)
+            self._schedule()
         self._bodies.setdefault(key, _Body(pieces)).clients.append((exchange, send))
 
-    def _run(self) -> None:
-        """Advance once, or until the time limit if a later write has been applied.
+    def _schedule(self) -> None:
+        running_loop().call_soon(self._run, time.perf_counter())
 
-        Otherwise the writes of a busy member would push a waiting watch out of the history.
+    def _run(self, scheduled_s: float) -> None:
+        """Advance for as long as other work has taken since the last step, up to the time limit.
+
+        After a later write, use the whole limit, or writes would push a watch out of the history.
         """
-        due_s = time.perf_counter() + _STEP_S_MAX
+        now_s = time.perf_counter()
+        share_s = now_s - scheduled_s if self._index == self._tree.index else _STEP_S_MAX
+        due_s = now_s + min(share_s, _STEP_S_MAX)
         self._advance()
-        while self._bodies and self._index != self._tree.index and time.perf_counter() < due_s:
+        while self._bodies and time.perf_counter() < due_s:
             self._advance()
         if self._bodies:
-            running_loop().call_soon(self._run)
+            self._schedule()
 
     def _advance(self) -> None:
         key, body = next(iter(self._bodies.items()))

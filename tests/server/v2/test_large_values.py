@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack
 from functools import partial
 from random import Random
+from types import SimpleNamespace
 
 import pytest
 
@@ -48,7 +49,11 @@ def last_event(server: ServerThread) -> bytes:
 
 @pytest.fixture
 def escaped(server: ServerThread, monkeypatch: pytest.MonkeyPatch) -> list[int]:
-    """The number of bytes that each iteration of the server's event loop has escaped."""
+    """The number of bytes that each iteration of the server's event loop has escaped.
+
+    The clock of the steps stands still, so that a busy machine does not change their sizes.
+    """
+    monkeypatch.setattr(large_bodies, "time", SimpleNamespace(perf_counter=lambda: 0))
     sizes: list[int] = []
     is_counting = False
     escape = writer._escape
@@ -126,6 +131,24 @@ def test_a_failed_comparison_escapes_the_value_in_slices(
     assert max(escaped) < MIB // 4
 
 
+@pytest.mark.parametrize(("step_s", "is_sliced"), [(1, False), (0, True)])
+@pytest.mark.interpreted
+def test_a_read_gets_as_much_time_as_other_work_took_up_to_the_limit(
+    server: ServerThread,
+    escaped: list[int],
+    monkeypatch: pytest.MonkeyPatch,
+    step_s: float,
+    is_sliced: bool,
+) -> None:
+    """With one slice in each iteration, another client's slow requests would starve it."""
+    readings = iter([0])  # the step is scheduled, and then other work takes a second
+    monkeypatch.setattr(large_bodies.time, "perf_counter", lambda: next(readings, 1))
+    monkeypatch.setattr(large_bodies, "_STEP_S_MAX", step_s)
+    store(server, b"/f", BINARY)
+    assert exchange(server.port, request(target=b"/v2/keys/f")).status == 200
+    assert (max(escaped) < MIB // 4) == is_sliced
+
+
 def test_a_raw_listing_has_the_whole_of_a_large_value(server: ServerThread) -> None:
     store(server, b"/d/f", b"a\n" * MIB)
     reply = exchange(server.port, request(target=b"/v2/raw/d/"))
@@ -177,10 +200,9 @@ def test_a_watch_that_has_half_closed_gets_a_large_past_event(
 
 @pytest.mark.interpreted
 def test_a_stream_that_is_behind_gets_more_than_a_slice_in_each_iteration(
-    server: ServerThread, escaped: list[int], monkeypatch: pytest.MonkeyPatch
+    server: ServerThread, escaped: list[int]
 ) -> None:
     """Otherwise a few writers of large values would outrun it, and it would lose events."""
-    monkeypatch.setattr(large_bodies, "_STEP_S_MAX", DEADLINE_S)  # the machine may be busy
     since = server.backend.tree.index + 1
     for number in range(3):
         store(server, b"/d/%d" % number, b"<" * (4 * MIB + 1))  # too large for one long step
@@ -282,7 +304,7 @@ def test_writes_do_not_outrun_the_history_while_an_event_is_rendered(server: Ser
 
 
 @pytest.mark.parametrize(
-    ("size", "step_s"), [(4 * MIB, 0), (4 * MIB + 1, DEADLINE_S)], ids=["at once", "in long steps"]
+    ("size", "step_s"), [(4 * MIB, 0), (4 * MIB + 1, 1)], ids=["at once", "in long steps"]
 )
 @pytest.mark.interpreted
 def test_a_long_poll_that_is_behind_makes_writers_wait(
