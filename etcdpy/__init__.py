@@ -199,4 +199,9 @@ else:  # hidden from type checkers, which would otherwise accept any misspelled 
 
 
 def __dir__() -> list[str]:
-    return sorted({*__all__, *(name for name in globals() if name.startswith("__"))})
+    import datetime  # noqa: PLC0415 - not needed until now
+
+    # When freezegun starts, it reads every name, which would load the server and pydantic.
+    is_frozen = datetime.datetime.__module__ != "datetime"
+    names = [name for name in __all__ if name in globals()] if is_frozen else __all__
+    return sorted({*names, *(name for name in globals() if name.startswith("__"))})

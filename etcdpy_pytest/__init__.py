@@ -23,7 +23,6 @@ _MARKER = (
     "etcd(**options): keyword arguments for the etcd and etcd_cluster fixtures: tls, client_certs,"
     " users, process, any server setting and, for etcd_cluster, size"
 )
-_FIXTURES = frozenset({"etcd", "etcd_cluster", "etcd_session"})
 #: The fixtures of pyfakefs, under which a member cannot run in this process.
 _PATCHING_FIXTURES = frozenset({"fs", "fs_class", "fs_module", "fs_session"})
 
@@ -57,18 +56,6 @@ def pytest_load_initial_conftests(early_config: pytest.Config) -> None:
 def pytest_configure(config: pytest.Config) -> None:
     """Register the marker."""
     config.addinivalue_line("markers", _MARKER)
-
-
-def pytest_collection_finish(session: pytest.Session) -> None:
-    """Load the libraries that would keep freezegun's classes if a server loaded them later."""
-    if "freezegun" in sys.modules and (
-        "etcdpy" in sys.modules
-        or any(_FIXTURES.intersection(getattr(item, "fixturenames", ())) for item in session.items)
-    ):
-        import msgpack  # noqa: F401
-        from pydantic import create_model
-
-        create_model("Empty")  # pydantic loads most of its modules for the first model
 
 
 @pytest.fixture

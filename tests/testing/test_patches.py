@@ -72,38 +72,33 @@ def test_the_fixtures_work_in_tests_that_patch(tmp_path: Path) -> None:
     assert " passed" in run_pytest(tmp_path, *plugins)
 
 
-FREEZING_SUITE = """
-import datetime
-import pytest
-from freezegun import freeze_time
-{imports}
+FROZEN_TIME = """
+import datetime, sys, warnings
+import etcdpy, freezegun
 
-@pytest.fixture
-def frozen():
-    with freeze_time("2001-01-01"):
-        yield
+warnings.filterwarnings("ignore", "datetime.* size changed")  # msgpack sees freezegun's classes
+with freezegun.freeze_time("2001-01-01"):
+    {}
+import pydantic
 
-def test_the_first_server_starts_at_a_frozen_time(frozen{fixture}):
-    {start}
+class Event(pydantic.BaseModel):
+    at: datetime.datetime
+    day: datetime.date
 
-def test_a_model_can_have_a_datetime_field():
-    import pydantic
-
-    class Event(pydantic.BaseModel):
-        at: datetime.datetime
-
-    assert Event(at="2020-01-01T00:00:00").at.year == 2020
+print(Event(at="2020-01-01T00:00:00", day="2020-01-01").at.year)
 """
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("imports", "fixture", "start"),
-    [("", ", etcd", "pass"), ("import etcdpy", "", "with etcdpy.Server(): pass")],
+    "frozen",
+    [
+        "assert 'pydantic' not in sys.modules",
+        "with etcdpy.Server(): assert datetime.datetime.now().year == 2001",
+        "from etcdpy.testing import Etcd; assert datetime.date.today().year == 2001",
+    ],
+    ids=["no server", "Server", "testing"],
 )
-def test_a_server_that_starts_at_a_frozen_time_leaves_pydantic_usable(
-    tmp_path: Path, imports: str, fixture: str, start: str
-) -> None:
-    suite = FREEZING_SUITE.format(imports=imports, fixture=fixture, start=start)
-    (tmp_path / "test_suite.py").write_text(suite)
-    assert "2 passed" in run_pytest(tmp_path)
+def test_pydantic_stays_usable_after_a_frozen_time(frozen: str) -> None:
+    result = run_python(FROZEN_TIME.format(frozen))
+    assert result.stdout == "2020\n", result.stderr
