@@ -199,9 +199,9 @@ else:  # hidden from type checkers, which would otherwise accept any misspelled 
 
 
 def __dir__() -> list[str]:
-    import datetime  # noqa: PLC0415 - not needed until now
+    import sys  # noqa: PLC0415 - not needed until now
 
     # When freezegun starts, it reads every name, which would load the server and pydantic.
-    is_frozen = datetime.datetime.__module__ != "datetime"
-    names = [name for name in __all__ if name in globals()] if is_frozen else __all__
+    is_freezing = sys._getframe(1).f_globals.get("__name__") == "freezegun.api"  # noqa: SLF001
+    names = [name for name in __all__ if name in globals()] if is_freezing else __all__
     return sorted({*names, *(name for name in globals() if name.startswith("__"))})

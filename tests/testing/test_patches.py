@@ -73,10 +73,9 @@ def test_the_fixtures_work_in_tests_that_patch(tmp_path: Path) -> None:
 
 
 FROZEN_TIME = """
-import datetime, sys, warnings
+import datetime, sys
 import etcdpy, freezegun
 
-warnings.filterwarnings("ignore", "datetime.* size changed")  # msgpack sees freezegun's classes
 with freezegun.freeze_time("2001-01-01"):
     {}
 import pydantic
@@ -94,10 +93,11 @@ print(Event(at="2020-01-01T00:00:00", day="2020-01-01").at.year)
     "frozen",
     [
         "assert 'pydantic' not in sys.modules",
+        "assert 'Client' in dir(etcdpy)",
         "with etcdpy.Server(): assert datetime.datetime.now().year == 2001",
         "from etcdpy.testing import Etcd; assert datetime.date.today().year == 2001",
     ],
-    ids=["no server", "Server", "testing"],
+    ids=["no server", "dir", "Server", "testing"],
 )
 def test_pydantic_stays_usable_after_a_frozen_time(frozen: str) -> None:
     result = run_python(FROZEN_TIME.format(frozen))

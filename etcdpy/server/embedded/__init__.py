@@ -10,6 +10,7 @@
 | `member_loop` | keeps a member's callbacks, timers, tasks and threads apart from the host's |
 | `forks` | detaches a forked child from its parent's members |
 | `interference` | detects the host's patches that keep a member from running |
+| `faked_time` | keeps freezegun's classes out of the libraries that a member loads |
 | `control` | faults and time travel for `etcdpy.testing` |
 
 Nothing here may change the state of the process: its signals, logging configuration, garbage
@@ -20,6 +21,7 @@ own. A failure stops one member and is raised to its owner.
 import logging
 
 from etcdpy.base.logs import NOTICE
+from etcdpy.server.embedded.faked_time import load_libraries_if_faked
 
 try:
     import concurrent.futures.thread  # noqa: F401 - uvloop imports it, and would fail obscurely
@@ -41,3 +43,5 @@ class _LevelNamer(logging.NullHandler):
 
 # Without a handler, Python prints warnings to stderr in a program that has not set up logging.
 logging.getLogger("etcdpy").addHandler(_LevelNamer())
+
+load_libraries_if_faked()  # before a module of this package imports them

@@ -8,7 +8,3 @@ file with the help of `yaml_encoding` and `yaml_nodes`.
 the model. Only the top layers read a `Config`; lower components are passed the values that
 they need.
 """
-
-from etcdpy.server.settings.faked_time import load_pydantic_if_faked
-
-load_pydantic_if_faked()  # before a module of this package imports it

@@ -1,13 +1,13 @@
-"""Loads pydantic with the real `datetime` classes while the host program fakes the time.
+"""Loads libraries with the real `datetime` classes while the host program fakes the time.
 
 pydantic remembers the classes that it finds when it is loaded. With freezegun's, the host's own
-models could never have a `datetime` field again.
+models could never have a `datetime` field again. msgpack would warn about them.
 """
 
 import datetime
 
 
-def load_pydantic_if_faked() -> None:
+def load_libraries_if_faked() -> None:
     """Do nothing unless the classes have been replaced by subclasses."""
     if datetime.datetime.__module__ == "datetime":
         return
@@ -16,7 +16,8 @@ def load_pydantic_if_faked() -> None:
         for name, fake in fakes.items():
             bases = getattr(fake, "__mro__", ())
             setattr(datetime, name, next((c for c in bases if c.__module__ == "datetime"), fake))
-        from pydantic import create_model  # noqa: PLC0415 - only now are the classes real
+        import msgpack  # noqa: F401, PLC0415 - only now are the classes real
+        from pydantic import create_model  # noqa: PLC0415
 
         create_model("Empty")  # pydantic loads most of its modules for the first model
     finally:
