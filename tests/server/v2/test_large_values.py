@@ -53,7 +53,7 @@ def escaped(server: ServerThread, monkeypatch: pytest.MonkeyPatch) -> list[int]:
 
     The clock of the steps stands still, so that a busy machine does not change their sizes.
     """
-    monkeypatch.setattr(large_bodies, "time", SimpleNamespace(perf_counter=lambda: 0))
+    monkeypatch.setattr(large_bodies, "time", SimpleNamespace(perf_counter=lambda: 1))
     sizes: list[int] = []
     is_counting = False
     escape = writer._escape
