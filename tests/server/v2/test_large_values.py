@@ -317,10 +317,8 @@ def test_a_long_poll_that_is_behind_makes_writers_wait(
     """The history keeps only a few such events, so the client's next watch would get error 401."""
     monkeypatch.setattr(large_bodies, "_STEP_S_MAX", step_s)
     store(server, b"/f", b"<" * size)
-    target, line = (
-        b"/v2/keys/f?wait=true&waitIndex=%d" % server.backend.tree.index,
-        last_event(server),
-    )
+    target = b"/v2/keys/f?wait=true&waitIndex=%d" % server.backend.tree.index
+    line = last_event(server)
     store(server, b"/f", b"next")
     assert unchunked(exchange(server.port, request(target=target)).data)[1] == line
     assert len(escaped) == 1
