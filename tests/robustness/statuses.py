@@ -11,8 +11,13 @@ TOO_MANY = Status(Code.RESOURCE_EXHAUSTED, "etcdserver: too many requests")
 NOT_SENT = 'connection error: desc = "transport: Error while dialing'
 #: These codes leave the outcome of a request unknown.
 UNKNOWN = frozenset({Code.CANCELED, Code.DEADLINE_EXCEEDED, Code.UNAVAILABLE})
-#: So do these errors, which etcd reports with the code UNKNOWN.
-UNKNOWN_TEXTS = ("context deadline exceeded", "context canceled", "raft proposal dropped")
+#: So do all errors of a proposal to etcd's Raft node, which etcd reports with the code UNKNOWN.
+UNKNOWN_TEXTS = (
+    "context deadline exceeded",
+    "context canceled",
+    "raft proposal dropped",
+    "raft: stopped",
+)
 
 
 def is_retryable(status: Status) -> bool:

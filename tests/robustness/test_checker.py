@@ -185,6 +185,9 @@ CORRECT: dict[str, Scenario] = {
         s.call(put(A, b"y")),
         s.apply(put(A, b"x")),
     ),
+    "a write happens although Raft has stopped": lambda s: s.apply(
+        s.fail(put(A, b"x"), Status(Code.UNKNOWN, "raft: stopped")).request
+    ),
     "unknown deletions fit in only one way": reassign_a_deletion,
     "a serializable read is stale": lambda s: s.read(2, 2, serializable=True),
     "a page at the compacted revision": lambda s: (s.compact(4), s.read(4, revision=4, limit=1)),
