@@ -20,7 +20,7 @@ from etcdpy import Client
 from etcdpy.server.settings.sources import VALUE_TYPES
 from tests.cli.etcdctl.terminal import run_on_terminal
 from tests.conformance import corrections
-from tests.harness.cluster import Cluster
+from tests.harness.cluster import STEADY, Cluster
 from tests.harness.healing import QUICK, wait_for_reason
 from tests.harness.ports import free_port
 from tests.harness.process import ROOT, BareMember, Kind, Member, run_to_end, wait_until
@@ -224,7 +224,7 @@ def test_a_second_member_on_one_directory_says_at_once_what_it_waits_for(member,
 
 @pytest.mark.slow
 def test_the_first_of_three_members_says_why_it_does_not_respond(tmp_path: Path) -> None:
-    with Cluster(Kind.ETCDPY, tmp_path, 3) as cluster, ThreadPoolExecutor() as pool:
+    with Cluster(Kind.ETCDPY, tmp_path, 3, *STEADY) as cluster, ThreadPoolExecutor() as pool:
         first, *others = cluster.all
         for one in cluster.all:
             one.peers = [f"{peer.name}={peer.advertised_peer_url}" for peer in cluster.all]

@@ -17,7 +17,7 @@ import pytest
 
 from etcdpy.http.http2.frames import PREFACE
 from tests.harness import raw_http
-from tests.harness.cluster import Cluster, ClusterMember
+from tests.harness.cluster import STEADY, Cluster, ClusterMember
 from tests.harness.healing import DEADLINE_S, HealingCluster, wait_for_reason
 from tests.harness.process import Kind, tied_to_parent
 from tests.harness.unready import Unready, restart_unready
@@ -130,7 +130,7 @@ def test_a_joining_or_suspended_member_serves_probes_and_metrics(closed) -> None
 
 @pytest.mark.skipif(shutil.which("curl") is None, reason="curl is not on PATH")
 def test_curl_retries_a_write_until_the_member_has_joined(tmp_path: Path) -> None:
-    with HealingCluster(tmp_path, 3, size=3) as cluster:
+    with HealingCluster(tmp_path, 3, *STEADY, size=3) as cluster:
         first = cluster.members[0]
         first.launch()
         wait_for_reason(first, "waits to join")
@@ -149,7 +149,7 @@ def test_curl_retries_a_write_until_the_member_has_joined(tmp_path: Path) -> Non
 @pytest.mark.skipif(shutil.which("curl") is None, reason="curl is not on PATH")
 @pytest.mark.parametrize("size", [0, 3], ids=["--initial-cluster", "--join"])
 def test_a_script_that_waits_for_any_output_stores_its_key(tmp_path: Path, size: int) -> None:
-    with HealingCluster(tmp_path, 3, size=size) as cluster:
+    with HealingCluster(tmp_path, 3, *STEADY, size=size) as cluster:
         first = cluster.members[0]
         first.options = tuple(one for one in first.options if one != "--auto-repair")
         first.launch()

@@ -6,7 +6,7 @@ import pytest
 
 import etcdpy
 from tests.harness.auth_requests import PATIENT_FLAGS, basic, etcdctl, http, succeed
-from tests.harness.cluster import Cluster
+from tests.harness.cluster import STEADY, Cluster
 from tests.harness.process import Kind, Member
 from tests.harness.releases import PREVIOUS, unpack_release
 
@@ -159,9 +159,10 @@ def start_together(cluster):
 
 @pytest.mark.parametrize("has_previous_release", [False, True])
 def test_members_that_start_together_agree(tmp_path, has_previous_release):
-    with Cluster(Kind.ETCDPY, tmp_path, 3, flag_for(tmp_path)) as cluster:
+    with Cluster(Kind.ETCDPY, tmp_path, 3, *STEADY, flag_for(tmp_path)) as cluster:
         if has_previous_release:
-            cluster.members[0].sources, cluster.members[0].options = unpack_release(PREVIOUS), ()
+            cluster.members[0].sources = unpack_release(PREVIOUS)
+            cluster.members[0].options = STEADY
         start_together(cluster)
         for member in cluster.members:
             succeed(member, f"--user=root:{PASSWORD}", "get", "a")  # it has caught up
@@ -173,7 +174,7 @@ def test_members_that_start_together_agree(tmp_path, has_previous_release):
 def test_different_files_are_noticed(tmp_path):
     with Cluster(Kind.ETCDPY, tmp_path, 3) as cluster:
         for member in cluster.members:
-            member.options = (flag_for(member.directory, member.name),)
+            member.options = (*STEADY, flag_for(member.directory, member.name))
         start_together(cluster)
         first = cluster.members[0]
         opened = {one: opened_by(first, f"root:{one.name}") for one in cluster.members}
