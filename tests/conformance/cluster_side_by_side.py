@@ -18,8 +18,8 @@ from typing import Any, NamedTuple, TypeVar
 
 from tests.conformance.normalising import CORS, of_any_release
 from tests.conformance.side_by_side import Pair
-from tests.harness.cluster import Cluster, ClusterMember, request_json
-from tests.harness.process import Kind, Member, wait_until
+from tests.harness.cluster import START_TRIES, Cluster, ClusterMember, request_json
+from tests.harness.process import Kind, Member, ServerError, wait_until
 from tests.harness.raw_http import exchange, request
 
 T = TypeVar("T")
@@ -216,10 +216,20 @@ def running_clusters(directory: Path, *options: str, links: bool = False) -> Ite
 
 def start_fresh(cluster: Cluster) -> Cluster:
     """Start a new cluster, and wait until every member has applied the bootstrap writes."""
-    cluster.start()
-    for member in cluster.members:
-        wait_for_index(member, FRESH_INDEX)
-    return cluster
+    for _ in range(START_TRIES):
+        cluster.start()
+        for member in cluster.members:
+            wait_for_index(member, FRESH_INDEX)
+        if not _has_missed_a_version(cluster.members[0]):
+            return cluster
+        cluster.start_over()
+    raise ServerError(f"a member started late {START_TRIES} times in a row")
+
+
+def _has_missed_a_version(member: ClusterMember) -> bool:
+    """A leader that cannot reach every member yet sets version 3.0, which costs one more index."""
+    version = member.request("GET", "/version").json()["etcdcluster"]
+    return version == "3.0.0" or member.request("GET", "/v2/keys/").index > FRESH_INDEX
 
 
 def wait_for_index(member: ClusterMember, index: int) -> None:

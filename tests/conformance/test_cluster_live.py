@@ -28,13 +28,14 @@ from tests.conformance.cluster_side_by_side import (
     assert_exits_after_removal,
     running_clusters,
     show,
+    start_fresh,
     wait_for_index,
     wait_until_long_connected,
 )
 from tests.harness.client import Connection
-from tests.harness.cluster import wait_until_reconfigurable
+from tests.harness.cluster import Cluster, wait_until_reconfigurable
 from tests.harness.link_proxy import Cut
-from tests.harness.process import wait_until
+from tests.harness.process import Kind, wait_until
 from tests.harness.raw_http import request
 from tests.harness.reference import is_at_least
 
@@ -51,19 +52,21 @@ LEADER_FAILED = f"{TIMED_OUT}, possibly due to previous leader failure"
 WRITES_MAX = 200
 POLL_S = 0.1
 CONNECTION_LOST = f"{TIMED_OUT}, possibly due to connection lost"
+#: The aliases assume one leader, so a stall on a busy machine must not cause an election.
+KEEP_LEADER = "--election-timeout=3000"
 
 
 @pytest.fixture(scope="module")
 def healthy(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Sides]:
     """Shared clusters for the tests that inject no fault."""
-    with running_clusters(tmp_path_factory.mktemp("healthy")) as sides:
+    with running_clusters(tmp_path_factory.mktemp("healthy"), KEEP_LEADER) as sides:
         yield sides
 
 
 @pytest.fixture
-def sides(tmp_path: Path) -> Iterator[Sides]:
-    """New clusters for one test."""
-    with running_clusters(tmp_path) as both:
+def sides(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Sides]:
+    """New clusters for one test, with the flags in its indirect parameter."""
+    with running_clusters(tmp_path, *getattr(request, "param", ())) as both:
         yield both
 
 
@@ -271,9 +274,20 @@ def _leader_id(side: Side) -> str | None:
 # Membership changes
 
 
+def test_no_member_is_added_until_all_have_been_connected_for_five_seconds(tmp_path: Path) -> None:
+    responses = []
+    for kind in (Kind.ETCDPY, Kind.ETCD):  # in turn, or the other's start would use up that time
+        with Cluster(kind, tmp_path / kind.name, 3) as cluster:
+            side = Side(start_fresh(cluster))
+            side.assign_aliases()
+            responses.append(side.ask("leader", "POST", MEMBERS, peers=ELSEWHERE))
+    ours, theirs = responses
+    assert ours == theirs
+    assert ours.startswith("500 ")
+
+
+@pytest.mark.parametrize("sides", [[KEEP_LEADER]], ids=["steady"], indirect=True)
 def test_a_member_is_added_updated_started_and_removed(sides: Sides) -> None:
-    early = sides.ask("leader", "POST", MEMBERS, peers=ELSEWHERE)
-    assert early.startswith("500 ")  # not all have been connected for five seconds
     sides.both(lambda side: side.aliases.update(new=side.cluster.add()))
     _assert_index(sides, FRESH_INDEX + 1)
     for side in sides:

@@ -245,7 +245,7 @@ def test_three_members_form_a_cluster_and_a_fourth_finds_it_full(
     ]
     for member in members:
         member.wait_ready()
-    assert names_of_cluster(members[0]) == [f"m{number}" for number in range(SIZE)]
+    wait_for_names(members[0])
     wrote = members[0].request("PUT", f"{KEYS}/x", {"value": "1"})
     # Bootstrap writes three records, three names and the version (2N+1). The user's write is next.
     assert wrote.index == 2 * SIZE + 2
@@ -260,10 +260,16 @@ def test_three_members_form_a_cluster_and_a_fourth_finds_it_full(
     members[0].wait_for_log("discovery token ignored since a cluster has already been")
 
 
-def names_of_cluster(member: Member) -> list[str]:
-    with Connection(member.client_url, LOG_DEADLINE_S) as connection:
-        response = connection.request("GET", "/v2/members")
-    return sorted(listed["name"] for listed in json.loads(response.body)["members"])
+def wait_for_names(member: Member) -> None:
+    """Wait until a member lists all names, which it may apply after the others are ready."""
+
+    def lists_all() -> bool:
+        with Connection(member.client_url, LOG_DEADLINE_S) as connection:
+            response = connection.request("GET", "/v2/members")
+        names = sorted(listed["name"] for listed in json.loads(response.body)["members"])
+        return names == [f"m{number}" for number in range(SIZE)]
+
+    wait_until(lists_all, LOG_DEADLINE_S, f"all names at {member.name}")
 
 
 # DNS discovery
@@ -313,7 +319,7 @@ def test_dns_discovery_trusts_peers_with_a_certificate_for_the_domain(
             stack.enter_context(member).launch()
         for member in members:
             member.wait_ready()
-        assert names_of_cluster(members[0]) == [f"m{number}" for number in range(SIZE)]
+        wait_for_names(members[0])
         assert members[1].request("PUT", f"{KEYS}/x", {"value": "1"}).index == 2 * SIZE + 2
         own = f"got bootstrap from DNS for etcd-server at m0={members[0].advertised_peer_url}"
         members[0].wait_for_log(own)
@@ -337,7 +343,7 @@ def test_srv_records_for_http_are_used_too(tmp_path: Path, names: NameServer) ->
             stack.enter_context(member).launch()
         for member in members:
             member.wait_ready()
-        assert names_of_cluster(members[0]) == [f"m{number}" for number in range(SIZE)]
+        wait_for_names(members[0])
 
 
 SSL = f"_etcd-server-ssl._tcp.{DOMAIN}"

@@ -193,7 +193,7 @@ class Cluster:
             except ServerError:
                 if not any(_has_lost_a_port(member) for member in self.members):
                     raise
-                self._start_over()
+                self.start_over()
             else:
                 self.identify()
                 if self._is_steady:  # its leader is elected before every member has connected
@@ -206,7 +206,8 @@ class Cluster:
             is_raised = partial(_has_latest_level, member)
             wait_until(is_raised, READY_DEADLINE_S, f"the latest level on {member.name}")
 
-    def _start_over(self) -> None:
+    def start_over(self) -> None:
+        """Kill all members and discard their data, so that `start` can bootstrap them again."""
         for member in self.members:
             member.kill()
             member.log_path.unlink()

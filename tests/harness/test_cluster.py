@@ -27,7 +27,8 @@ def test_a_killed_leader_is_replaced_and_rejoins(cluster: Cluster) -> None:
     former.kill()
     assert cluster.leader() is not former
     cluster.restart()
-    assert former.request("PUT", "/v2/keys/a", {"value": "1"}).status == 201
+    cluster.request_any("PUT", "/v2/keys/a?value=1", through=[former])
+    assert former.request("GET", "/v2/keys/a").json()["node"]["value"] == "1"
 
 
 @pytest.mark.slow
@@ -47,7 +48,7 @@ def test_a_member_joins_and_the_leader_leaves(cluster: Cluster) -> None:
 
 
 def test_a_lost_disk_is_replaced(cluster: Cluster) -> None:
-    cluster.members[0].request("PUT", "/v2/keys/a", {"value": "1"})
+    cluster.request_any("PUT", "/v2/keys/a?value=1", through=cluster.members[:1])
     new = cluster.replace(cluster.members[0])
     assert new.request("GET", "/v2/keys/a").json()["node"]["value"] == "1"
 

@@ -15,12 +15,13 @@ from tests.harness.process import wait_until
 pytest_plugins = ("tests.harness.plugin",)
 
 DEADLINE_S = 20.0
-FAST = ("--heartbeat-interval", "50", "--election-timeout", "500")
+#: Neither a stall nor the one-way cut may cause an election before a write is done.
+TIMERS = ("--heartbeat-interval=50", "--election-timeout=2000")
 
 
 @pytest.fixture(params=ORIGINAL_FIRST)
 def cluster(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Cluster]:
-    with Cluster(request.param, tmp_path, 3, *FAST, links=True) as one:
+    with Cluster(request.param, tmp_path, 3, *TIMERS, links=True) as one:
         yield one.start()
 
 

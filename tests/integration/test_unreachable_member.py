@@ -14,14 +14,12 @@ import pytest
 from tests.harness.cluster import Cluster, ClusterMember, request_json
 from tests.harness.process import Kind, wait_until
 
-FAST = ("--heartbeat-interval", "50", "--election-timeout", "500")
 DEADLINE_S = 30.0
 
 
 @contextmanager
 def three(kind: Kind, directory: Path) -> Iterator[Cluster]:
-    is_ours = kind is Kind.ETCDPY
-    with Cluster(kind, directory, 3, *(() if is_ours else FAST), steady=is_ours) as cluster:
+    with Cluster(kind, directory, 3, steady=kind is Kind.ETCDPY) as cluster:
         cluster.members[-1].advertise_unreachable_url()
         yield cluster.start()
 
