@@ -3,8 +3,8 @@
 It has one listener per member, and runs in its own process so that a busy test does not slow down
 the cluster. It reads commands as JSON lines from standard input, responds to each with one line,
 and exits at the end of the input. It identifies the dialling member by the `X-Server-From` header
-of a connection's first request, which both etcd and etcdpy send. Without that header, the sender is
-`UNIDENTIFIED`.
+of a request, which both etcd and etcdpy send. Until a request on the connection has that header,
+the sender is `UNIDENTIFIED`.
 
 A rule applies to an ordered pair (sender, receiver). The sender is normally the member that
 dialled. The exception is etcd's `GET /raft/stream/...`, which requests the listener's messages. The
@@ -171,19 +171,25 @@ class Link:
 
     def on_dialler_data(self, data: bytes) -> None:
         if self._forth is not None:
+            # etcd reuses the connection of a probe, which names no sender.
+            if not self._sender_id and _SENDER.search(data, 0, HEAD_BYTES_MAX):
+                self._identify(data)
             self._forth.take(data)
             return
         self._head += data
         if self._is_known:
             return
         if b"\r\n\r\n" in self._head or len(self._head) > HEAD_BYTES_MAX:
-            found = _SENDER.search(self._head)
-            self._sender_id = found.group(1).decode().lower() if found else ""
-            self._is_reversed = _ETCD_STREAM.match(self._head) is not None
-            if _TWO_WAY_STREAM.match(self._head):
-                self._answers = AcceptorStream()
-            self._is_known = True
-            self.apply()
+            self._identify(self._head)
+
+    def _identify(self, head: bytes) -> None:
+        found = _SENDER.search(head)
+        self._sender_id = found.group(1).decode().lower() if found else ""
+        self._is_reversed = _ETCD_STREAM.match(head) is not None
+        if _TWO_WAY_STREAM.match(head):
+            self._answers = AcceptorStream()
+        self._is_known = True
+        self.apply()
 
     def apply(self) -> None:
         """Look up the current rule and apply it."""

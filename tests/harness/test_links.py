@@ -1,5 +1,6 @@
 """A cut affects only the requested direction between the two given members."""
 
+import socket
 from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
@@ -8,7 +9,7 @@ import pytest
 
 from tests.harness.cluster import Cluster, ClusterMember
 from tests.harness.link_proxy import Cut, Rule
-from tests.harness.links import between, isolation
+from tests.harness.links import Links, between, isolation
 from tests.harness.plugin import ORIGINAL_FIRST
 from tests.harness.process import wait_until
 
@@ -90,6 +91,30 @@ def test_a_member_is_reached_at_its_new_address(cluster: Cluster) -> None:
         cluster.move(member)
         write(cluster.leader(), str(number))
         wait_until(partial(shows, member, str(number)), DEADLINE_S, f"the write at {member.name}")
+
+
+@pytest.mark.parametrize(
+    ("line", "pair"),
+    [(b"POST /raft", ("a", "b")), (b"GET /raft/stream/message/1", ("b", "a"))],
+    ids=["message", "stream"],
+)
+def test_a_cut_applies_to_a_connection_that_began_without_a_sender(
+    line: bytes, pair: tuple[str, str]
+) -> None:
+    """etcd reuses the connection of a probe, which names no sender."""
+    probe = b"GET /raft/probing HTTP/1.1\r\n\r\n"
+    with Links() as links, socket.create_server(("127.0.0.1", 0)) as listener:
+        port = links.listen("b", listener.getsockname()[1])
+        links.identify("a", "1")
+        links.cut([pair], Cut.RESET)
+        with socket.create_connection(("127.0.0.1", port), DEADLINE_S) as dialler:
+            dialler.sendall(probe)
+            with listener.accept()[0] as target:
+                target.settimeout(DEADLINE_S)
+                assert target.recv(1024) == probe
+                dialler.sendall(line + b" HTTP/1.1\r\nX-Server-From: 1\r\n\r\n")
+                with pytest.raises(ConnectionResetError):
+                    target.recv(1024)
 
 
 def test_isolation_includes_unidentified_senders() -> None:
