@@ -81,6 +81,8 @@ def check(case, connect, *arguments, **options):
 def test_a_client_without_a_ca_file_rejects_what_go_rejects(served, connect, monkeypatch):
     case, url, trusted = served
     monkeypatch.setenv("SSL_CERT_FILE", trusted)
+    # Otherwise a stall of this process, which also runs the member, fails the health check.
+    monkeypatch.setattr("etcdpy.client.core.aio.RESPONSE_TIMEOUT_S", 60)
     if case.is_accepted:  # otherwise etcdctl would retry for that long
         monkeypatch.setenv("ETCDCTL_COMMAND_TIMEOUT", "60s")
     check(case, connect, url)
