@@ -213,6 +213,7 @@ class Cluster:
             member.log_path.unlink()
             shutil.rmtree(member.data_dir, ignore_errors=True)
             member.reassign_ports()
+            member.id = ""  # it derives from the peer URL
             self._connect(member)
 
     def restart(self, members: Iterable[ClusterMember] | None = None) -> None:

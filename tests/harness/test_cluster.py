@@ -53,6 +53,13 @@ def test_a_lost_disk_is_replaced(cluster: Cluster) -> None:
     assert new.request("GET", "/v2/keys/a").json()["node"]["value"] == "1"
 
 
+def test_a_cluster_that_starts_over_has_new_ids(tmp_path: Path) -> None:
+    with Cluster(Kind.ETCDPY, tmp_path, 1) as cluster:
+        cluster.start().start_over()
+        (member,) = cluster.start().members
+        assert member.id == member.request("GET", "/v2/members/leader").json()["id"]
+
+
 def test_a_clock_can_be_moved_while_the_member_runs(tmp_path: Path) -> None:
     with Cluster(Kind.ETCDPY, tmp_path, 1, clocks=True) as cluster:
         (member,) = cluster.start().members
