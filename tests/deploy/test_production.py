@@ -18,7 +18,7 @@ from etcdpy.base.system.process import is_compiled
 from tests.deploy.network import DEADLINE_S, PROGRAMS, SOURCES, Network
 from tests.deploy.systemd import INSTALLED, Service, setting, variables, wait_for_notifications
 from tests.harness.certificates import Authority
-from tests.harness.releases import read_released
+from tests.harness.releases import WITHOUT_ROOT_PASSWORD, read_released
 from tests.style.blocks import get_block
 from tests.style.files import ROOT
 
@@ -216,7 +216,8 @@ def test_an_import_as_root_starts_after_the_printed_remedy(
 def former_page(tmp_path: Path) -> str:
     """The path of a file with 0.5.0's production page and its guide to authentication."""
     names = ("docs/start/production-cluster.md", "docs/guides/secure.md")
-    (tmp_path / "page.md").write_bytes(b"".join(read_released("1781f1a9", one) for one in names))
+    pages = (read_released(WITHOUT_ROOT_PASSWORD, one) for one in names)
+    (tmp_path / "page.md").write_bytes(b"".join(pages))
     return str(tmp_path / "page.md")
 
 

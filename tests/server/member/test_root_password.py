@@ -8,7 +8,7 @@ import etcdpy
 from tests.harness.auth_requests import PATIENT_FLAGS, basic, etcdctl, http, succeed
 from tests.harness.cluster import STEADY, Cluster
 from tests.harness.process import Kind, Member
-from tests.harness.releases import PREVIOUS, unpack_release
+from tests.harness.releases import WITHOUT_ROOT_PASSWORD, unpack_release
 
 PASSWORD = "caf\u00e9 hunter2"
 READY = "ready to serve client requests"
@@ -157,11 +157,11 @@ def start_together(cluster):
         member.wait_for_log(READY)
 
 
-@pytest.mark.parametrize("has_previous_release", [False, True])
-def test_members_that_start_together_agree(tmp_path, has_previous_release):
+@pytest.mark.parametrize("has_older_release", [False, True])
+def test_members_that_start_together_agree(tmp_path, has_older_release):
     with Cluster(Kind.ETCDPY, tmp_path, 3, *STEADY, flag_for(tmp_path)) as cluster:
-        if has_previous_release:
-            cluster.members[0].sources = unpack_release(PREVIOUS)
+        if has_older_release:
+            cluster.members[0].sources = unpack_release(WITHOUT_ROOT_PASSWORD)
             cluster.members[0].options = STEADY
         start_together(cluster)
         for member in cluster.members:

@@ -18,11 +18,7 @@ from tests.harness.process import ROOT
 from tests.harness.releases import PREVIOUS, read_released, unpack_release
 
 #: The fields that the previous release does not have.
-ADDED = ("root_password_file",)
-#: History in the previous release's help, which the error for an invalid keyword quotes.
-DROPPED_HELP = (
-    ", but means no quota if the cluster was created before etcdpy applied that flag to v2 data"
-)
+ADDED = ()
 ROWS = [row for row in SETTINGS.values() if row.name not in ADDED]
 URL = "http://127.0.0.1:1"
 #: Values by the name of their type. Each is also given to settings of other types.
@@ -79,7 +75,7 @@ def differences(cases, directory):
         given = json.dumps(cases).encode()
         output = subprocess.check_output(command, input=given, cwd=directory, env=environment)
         # A message may name a page of the manual, which is installed beside the program.
-        return json.loads(re.sub(r'[^\s"]*docs/', "", output.decode().replace(DROPPED_HELP, "")))
+        return json.loads(re.sub(r'[^\s"]*docs/', "", output.decode()))
 
     rows = zip(cases, outcomes(unpack_release(PREVIOUS)), outcomes(ROOT), strict=True)
     return [(case, before, now) for case, before, now in rows if before != now]
