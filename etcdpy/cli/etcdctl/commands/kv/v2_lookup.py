@@ -1,10 +1,19 @@
 """Prints a hint when a key is missing from v3 but exists in the v2 store of the same server."""
 
+import os
 import sys
 import time
 from typing import Final
 
-from etcdpy.cli.common.http1 import HttpError, HttpRequest, Limits, Server, escape, send_request
+from etcdpy.cli.common.http1 import (
+    HttpError,
+    HttpRequest,
+    Limits,
+    Response,
+    Server,
+    escape,
+    send_request,
+)
 from etcdpy.cli.etcdctl.client.api_status import has_v2_keys
 from etcdpy.cli.etcdctl.invocation import Invocation
 from etcdpy.cli.etcdctl.output.terminal import printable
@@ -12,13 +21,20 @@ from etcdpy.http.grpc.endpoints import Endpoint
 
 #: A hint is not worth a long wait.
 _TIMEOUT_S: Final = 0.5
+#: Checking a password is slow on purpose.
+_LOGIN_TIMEOUT_S: Final = 2.0
 _FOUND: Final = 200
+_UNAUTHORIZED: Final = 401
 
 
 def hint_if_in_v2(invocation: Invocation, key: str, purpose: str = "to read it") -> None:
-    """Print a hint if the first endpoint has this key or directory in its v2 store."""
+    """Print a hint if the server that has responded has this key or directory in its v2 store."""
     path = key.strip("/")
-    if _is_in_v2(invocation, path):
+    response = _get(invocation, path)
+    if response is not None and response.status == _UNAUTHORIZED and _may_log_in(invocation):
+        security = invocation.security
+        response = _get(invocation, path, os.fsencode(f"{security.user}:{security.password}"))
+    if _is_found(response, path):
         what = f"{printable(f'/{path}')} exists" if path else "/ has keys"
         text = f"{what} only in the v2 store: set ETCDCTL_API=2 {purpose}"
         print(f"etcdctl: {text}", file=sys.stderr)
@@ -27,21 +43,38 @@ def hint_if_in_v2(invocation: Invocation, key: str, purpose: str = "to read it")
 def hint_at_v2_export(invocation: Invocation) -> None:
     """After an empty export, print a hint if the v2 store has any keys."""
     # The status also covers v2 authentication and hidden keys, but etcd does not report one.
-    if has_v2_keys(invocation.client) or _is_in_v2(invocation, ""):
+    if has_v2_keys(invocation.client) or _is_found(_get(invocation, ""), ""):
         text = "no v3 key was found, but the v2 store has keys: set ETCDCTL_API=2 to export those"
         print(f"etcdctl: {text}", file=sys.stderr)
 
 
-def _is_in_v2(invocation: Invocation, path: str) -> bool:
+def _may_log_in(invocation: Invocation) -> bool:
+    """Return whether to try the command's user on the v2 API, which has its own users.
+
+    A script must not wait for the password check, and a cluster without v2 keys gets no failed
+    login in its audit log.
+    """
+    is_interactive = sys.stdout.isatty() and sys.stderr.isatty()
+    return is_interactive and bool(invocation.security.password) and has_v2_keys(invocation.client)
+
+
+def _get(invocation: Invocation, path: str, login: bytes = b"") -> Response | None:
+    """Read a v2 key from the command's own server, and with its TLS settings.
+
+    Another endpoint may never have received the password, so it must not get `login`.
+    """
+    security, current = invocation.security, invocation.client.transport.balancer.current
     try:
-        endpoint = Endpoint.parse(
-            invocation.endpoints[0].strip(), has_tls=invocation.security.has_tls
-        )
-        server = Server.of(endpoint, invocation.security.tls)
-        request = HttpRequest("GET", f"/v2/keys/{escape(path, '/')}")
-        limits = Limits(deadline_s=time.monotonic() + _TIMEOUT_S)
-        response = send_request(server, request, limits)
+        server = Server.of(Endpoint.parse(current, has_tls=security.has_tls), security.tls)
+        request = HttpRequest("GET", f"/v2/keys/{escape(path, '/')}", login=login)
+        limits = Limits(deadline_s=time.monotonic() + (_LOGIN_TIMEOUT_S if login else _TIMEOUT_S))
+        return send_request(server, request, limits)
     except (HttpError, OSError, ValueError):
-        return False  # the hint is optional
+        return None  # the hint is optional
+
+
+def _is_found(response: Response | None, path: str) -> bool:
+    if response is None or response.status != _FOUND:
+        return False
     # The v2 root always exists, so it counts only if it has entries.
-    return response.status == _FOUND and (bool(path) or b'"nodes"' in response.body)
+    return bool(path) or b'"nodes"' in response.body
