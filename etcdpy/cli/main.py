@@ -172,7 +172,7 @@ def _run_member_command(arguments: Sequence[str], environ: Mapping[str, str]) ->
             if line.values.get(sources.VERSION_FLAG):
                 reported = _find_reported_version(line, environ)
                 return _print_output("\n".join(version_lines(reported)))
-            values = _read_values(line, environ)
+            values = _read_values(line, environ, is_offline=backup is not None)
         config = _configure(values)
         if backup is None and config.proxy == OFF:
             for text in surprises.of_settings(config, has_data_dir=bool(values.get("data_dir"))):
@@ -205,12 +205,16 @@ def _print_output(text: str) -> int:
 def _load(line: sources.CommandLine, environ: Mapping[str, str]) -> Config:
     """Return the settings for an offline command. Raises: ConfigError or a subclass."""
     with log_outputs.deferring_lines():
-        values = _read_values(line, environ)
+        values = _read_values(line, environ, is_offline=True)
     return _configure(values)
 
 
-def _read_values(line: sources.CommandLine, environ: Mapping[str, str]) -> dict[str, Any]:
+def _read_values(
+    line: sources.CommandLine, environ: Mapping[str, str], *, is_offline: bool
+) -> dict[str, Any]:
     """Read the settings from the configuration file, if given, or else from flags and variables.
+
+    An offline command does not log each variable that it uses, because that buries its result.
 
     Raises: ConfigError or a subclass.
     """
@@ -230,7 +234,7 @@ def _read_values(line: sources.CommandLine, environ: Mapping[str, str]) -> dict[
             log.warning("%s", text)
     else:
         try:
-            sources.read_environment(line, environ)
+            sources.read_environment(line, environ, logs_used=not is_offline)
         finally:
             _select_logger_of(line)
         values = sources.values_of_command_line(line)

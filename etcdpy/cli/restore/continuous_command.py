@@ -15,9 +15,16 @@ from etcdpy.cli.common.interrupts import unwinding_on_signals
 from etcdpy.server.backup.archive import Archive
 from etcdpy.server.restore.continuous.choosing import Axis, Point
 from etcdpy.server.restore.continuous.listing import open_archive
-from etcdpy.server.restore.continuous.restoring import RestoreGoal, rehearse, restore_member
+from etcdpy.server.restore.continuous.restoring import (
+    Restored,
+    RestoreGoal,
+    rehearse,
+    restore_member,
+)
 from etcdpy.server.restore.continuous.time_parsing import ParsedTime, parse_time
+from etcdpy.server.restore.continuous.times import format_time_ms
 from etcdpy.server.restore.new_member import open_new_member
+from etcdpy.server.restore.used_apis import is_terminal
 from etcdpy.server.settings.config import Config
 from etcdpy.server.settings.sources import UsageError
 from etcdpy.store.disk.files import OsFiles
@@ -61,12 +68,23 @@ def _read_point(values: Mapping[str, Any]) -> Point | None:
     return Point(_POINT_FLAGS[given[0]], value)
 
 
+def _show_state(action: str, restored: Restored, data_dir: str, *v3_lines: str) -> None:
+    """Print the restored moment and its data. `v3_lines` concern only clients of the v3 API."""
+    if restored.v2_line and is_terminal():
+        say(f"{action} the state at {format_time_ms(restored.moment.time_ms)} into {data_dir}")
+        say(restored.v2_line)
+        return
+    if restored.v2_line:  # not after the next line, because scripts may read the one that follows
+        say(restored.v2_line)
+    for line in (f"{action} {restored.moment} into {data_dir}", restored.contents, *v3_lines):
+        say(line)
+
+
 def _dry_run(archive: Archive, request: RestoreGoal, config: Config) -> None:
     """Show what a restore would give. A member may still be running on the data directory."""
     with unwinding_on_signals():
         restored = rehearse(archive, request)
-    say(f"Dry run: would restore {restored.moment} into {config.data_dir}")
-    say(restored.contents)
+    _show_state("Dry run: would restore", restored, config.data_dir)
     with suppress(OSError):
         if OsFiles().list_names(config.data_dir):
             say(f"Warning: {config.data_dir} is not empty; a restore does not replace a member")
@@ -77,7 +95,7 @@ def _dry_run(archive: Archive, request: RestoreGoal, config: Config) -> None:
 def _run(invocation: Invocation) -> int:
     if not invocation.values["dry-run"]:
         return _restore(invocation)
-    # Lines about each variable would bury the result, and those of the replay read like changes.
+    # The log lines of the replay would read like changes.
     logging.disable(logging.INFO)
     try:
         return _restore(invocation)
@@ -98,9 +116,8 @@ def _restore(invocation: Invocation) -> int:
     # The directory is marked first, so that a script which ignores any failure starts no member.
     with open_new_member(config) as member:
         restored = restore_member(member, open_archive(invocation.argument, key_path), request)
-    say(f"Restored {restored.moment} into {config.data_dir}")
-    say(restored.contents)
-    say(f"The new revision is {restored.new_revision}, and all earlier history is compacted.")
+    bump = f"The new revision is {restored.new_revision}, and all earlier history is compacted."
+    _show_state("Restored", restored, config.data_dir, bump)
     is_alone = len(member.cluster.initial_members) == 1
     say("To repeat this restore, use:" if is_alone else "Restore each of the other members with:")
     say(f"  {restored.flags}")

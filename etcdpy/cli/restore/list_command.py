@@ -8,6 +8,7 @@ from etcdpy.base.go.sizes import size_text
 from etcdpy.base.progress import say
 from etcdpy.cli.common.command import Command, Invocation
 from etcdpy.cli.common.flags import Flag
+from etcdpy.mvcc.store import FIRST_REVISION
 from etcdpy.server.backup import objects
 from etcdpy.server.backup.archive import Archive
 from etcdpy.server.backup.catalog import Catalog
@@ -16,6 +17,7 @@ from etcdpy.server.restore.continuous.downloads import OBJECT_ERRORS
 from etcdpy.server.restore.continuous.listing import read_catalogs
 from etcdpy.server.restore.continuous.timelines import Moment, first_of, gaps_of, last_of
 from etcdpy.server.restore.continuous.times import format_time_ms
+from etcdpy.server.restore.used_apis import is_terminal
 from etcdpy.server.settings.backup_url import find_doubt
 
 _HEADINGS: Final = ("TIMELINE", "STATE", "FROM", "TO", "REVISIONS", "SIZE", "ENCRYPTION")
@@ -67,6 +69,10 @@ def _rows_of(summary: _Summary) -> list[tuple[str, ...]]:
 
 def _table_of(summaries: list[_Summary]) -> str:
     rows = [_HEADINGS, *(row for summary in summaries for row in _rows_of(summary))]
+    # Without the key, only the revisions show that v3 was never written.
+    if is_terminal() and all(one.catalog.highest_revision <= FIRST_REVISION for one in summaries):
+        at = _HEADINGS.index("REVISIONS")
+        rows = [row[:at] + row[at + 1 :] for row in rows]
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
     return "\n".join("  ".join(map(str.ljust, row, widths)).rstrip() for row in rows)
 

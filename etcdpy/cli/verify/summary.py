@@ -2,6 +2,7 @@
 
 from etcdpy.cli.verify.report import Report
 from etcdpy.mvcc.store import Store
+from etcdpy.server.restore.used_apis import describe_v2, has_only_v2_data, is_terminal
 from etcdpy.server.v3.maintenance.hashing import hash_history
 from etcdpy.tree.tree import Tree
 
@@ -17,9 +18,15 @@ def show_summary(report: Report, store: Store, tree: Tree | None, bumped: int) -
             next(work)
     except StopIteration as done:
         checksum = done.value
+    is_v2_first = tree is not None and has_only_v2_data(store, tree)
+    if is_v2_first:
+        report.show(describe_v2(tree))
+        if is_terminal():
+            return
     report.show(f"revision: {store.revision}")
     report.show(f"compacted revision: {store.compacted}")
     report.show(f"keys: {len(store.live)}")
     report.show(f"leases: {len(store.leases)}")
-    report.show(f"v2 nodes: {0 if tree is None else tree.usage.keys}")
+    if not is_v2_first:
+        report.show(describe_v2(tree))
     report.show(f"hash: {checksum}")

@@ -145,8 +145,12 @@ def read_command_line(arguments: Sequence[str]) -> CommandLine:
     return line
 
 
-def read_environment(line: CommandLine, environ: Mapping[str, str]) -> None:
-    """Add the settings from the environment to `line`, and log the used and unknown variables.
+def read_environment(
+    line: CommandLine, environ: Mapping[str, str], *, logs_used: bool = True
+) -> None:
+    """Add the settings from the environment to `line`, and log the unknown variables.
+
+    If `logs_used`, the variables that take effect are logged too.
 
     Raises: EnvironmentConflictError; ConfigError for an invalid value.
     """
@@ -170,8 +174,9 @@ def read_environment(line: CommandLine, environ: Mapping[str, str]) -> None:
         except ValueError as reason:
             error = ConfigError(f"invalid value {go_quote(text)} for {env}: {reason}")
         else:
-            shown = redact(flag, text)
-            pkg_flags_log.info("recognized and used environment variable %s=%s", env, shown)
+            if logs_used:
+                shown = redact(flag, text)
+                pkg_flags_log.info("recognized and used environment variable %s=%s", env, shown)
     for env in (env for env in environ if env not in used):
         if env in on_line:
             raise EnvironmentConflictError(

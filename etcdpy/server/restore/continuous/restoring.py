@@ -25,6 +25,7 @@ from etcdpy.server.restore.continuous.replaying import ReplayError, replay
 from etcdpy.server.restore.continuous.setbacks import find_exact_points
 from etcdpy.server.restore.continuous.timelines import Moment, flags_for
 from etcdpy.server.restore.continuous.times import format_time_ms
+from etcdpy.server.restore.used_apis import describe_v2, has_only_v2_data
 from etcdpy.store.disk.files import OsFiles, fatal_on_os_error
 from etcdpy.store.engine.directory import VersionDirectory
 from etcdpy.tree.timeline import find_lineage
@@ -42,12 +43,16 @@ class RestoreGoal(NamedTuple):
 
 
 class Restored(NamedTuple):
-    """The result of a restore. `contents` describes the data in words."""
+    """The result of a restore. `contents` describes the data in words.
+
+    `v2_line` describes the v2 data if the state has no other, and else is empty.
+    """
 
     timeline: str
     moment: Moment
     new_revision: int
     contents: str
+    v2_line: str
 
     @property
     def flags(self) -> str:
@@ -103,8 +108,8 @@ def _load(
     state = rebuild(archive, CheckpointLoader(archive, route.timeline, versions), route, goal)
     if revision <= state.store.revision:
         raise ConfigError(f"--new-revision must be above the restored {state.moment}")
-    restored = Restored(route.timeline, state.moment, revision, _describe(state))
-    return state, restored
+    v2_line = describe_v2(state.tree) if has_only_v2_data(state.store, state.tree) else ""
+    return state, Restored(route.timeline, state.moment, revision, _describe(state), v2_line)
 
 
 def find_route(

@@ -33,6 +33,8 @@ from etcdpy.server.restore.continuous.downloads import OBJECT_ERRORS, download_a
 from etcdpy.server.restore.continuous.listing import list_segments, read_catalogs
 from etcdpy.server.restore.continuous.replaying import ReplayError, replay
 from etcdpy.server.restore.continuous.timelines import describe_gap, first_of, gaps_of, last_of
+from etcdpy.server.restore.continuous.times import format_time_ms
+from etcdpy.server.restore.used_apis import describe_v2, has_only_v2_data, is_terminal
 from etcdpy.server.settings.backup_url import find_doubt
 from etcdpy.store.disk.files import OsFiles, fatal_on_os_error
 from etcdpy.store.engine.directory import VersionDirectory
@@ -53,6 +55,8 @@ class BackupVerdict(NamedTuple):
 
 def verify_backup(url: str, key: Key | None, report: Callable[[str], None]) -> BackupVerdict:
     """Check all timelines at `url`. `report` gets a line for each replayed range.
+
+    If the newest state has only v2 data, a line about that data precedes the line of its range.
 
     Raises: ConfigError if there is no backup or the key does not fit the newest timeline;
         FatalError if the target or the temporary directory fails.
@@ -134,6 +138,8 @@ class _TimelineCheck:
         self._url = reader.target.url
         #: The problems that a replay met, each with the log index of the checkpoint that it needed.
         self._found: list[tuple[int, str]] = []
+        #: Describes the state at the end of the last replay if it has only v2 data, and else is "".
+        self._v2_line = ""
 
     def find_key_mismatch(self) -> str:
         """Return why the key does not fit the newest intact checkpoint, or "" if it does."""
@@ -154,11 +160,14 @@ class _TimelineCheck:
             temporary = TemporaryDirectory(prefix="etcdpy-verify-")
         with temporary as path, closing(VersionDirectory(OsFiles(), path)) as versions:
             loader = CheckpointLoader(self._reader, catalog.timeline, versions)
-            for span in catalog.ranges():
+            spans = catalog.ranges()
+            for span in spans:
                 count = len(self._found)
                 self._check_range(loader, span)
                 result = "replayed" if len(self._found) == count else "FAILED"
-                self._report(f"{catalog.timeline}: {first_of(span)} to {last_of(span)}: {result}")
+                if self._v2_line and is_newest and span is spans[-1]:
+                    self._report(self._v2_line)
+                self._report(f"{catalog.timeline}: {self._describe(span)}: {result}")
         self._record_unexpired()
         self._read_other_objects()
         self.problems = list(dict.fromkeys(self.problems))
@@ -170,6 +179,12 @@ class _TimelineCheck:
         for gap in gaps_of(catalog):
             text = describe_gap(self._url, catalog.timeline, gap)
             (incomplete if gap.is_open else self.warnings).append(text)
+
+    def _describe(self, span: Range) -> str:
+        first, last = first_of(span), last_of(span)
+        if self._v2_line and first.revision == last.revision and is_terminal():
+            return f"{format_time_ms(first.time_ms)} to {format_time_ms(last.time_ms)}"
+        return f"{first} to {last}"
 
     def _check_range(self, loader: CheckpointLoader, span: Range) -> None:
         ends = [info.log_index for info in span.checkpoints[1:]] + [span.last_index]
@@ -190,6 +205,7 @@ class _TimelineCheck:
         def note(problem: str) -> None:
             self._found.append((info.log_index, problem))
 
+        self._v2_line = ""
         try:
             state = loader.load(info, checks_records=True)
             if expected is not None:
@@ -200,6 +216,8 @@ class _TimelineCheck:
                         f" {', '.join(parts)}"
                     )
             if replay(self._reader, state, span, Point(Axis.INDEX, end), note):
+                if has_only_v2_data(state.store, state.tree):
+                    self._v2_line = describe_v2(state.tree)
                 return _summary_of(state)
             if not any(index == info.log_index for index, _ in self._found):
                 missing = state.moment.log_index + 1
