@@ -11,7 +11,7 @@ Each request becomes an `exchange`, which its handler must end. A connection com
 and speaks `http1` or `grpc`, whose wire format is in `http2`. `stream` turns the HTTP/2 requests
 that are not gRPC into exchanges. `messages` parses requests and encodes responses. `tls` builds the
 TLS contexts, `overload` limits memory and time, and `usage` counts and limits each client's
-requests.
+requests. `known_clients` has every rule that recognizes a particular client.
 
 A gRPC `Call` and its collaborators call each other for every request. The imports that close this
 cycle are only for type checking, and name concrete classes because compiled code calls those

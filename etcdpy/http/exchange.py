@@ -17,6 +17,8 @@ from functools import partial
 from time import monotonic_ns
 from typing import Any, Protocol
 
+from etcdpy.base.go.durations import NS_PER_S
+from etcdpy.base.system import tcp_options
 from etcdpy.base.system.request_memory import find_shares
 from etcdpy.http.http1.receiver import BodyPart
 from etcdpy.http.messages import wire
@@ -235,8 +237,17 @@ class Exchange:
 
     @property
     def is_waiting(self) -> bool:
-        """Whether the client still waits for the response."""
-        return not self.is_done
+        """Whether the client still waits for the response.
+
+        A closed socket looks like a half-close, so it only counts once the request is old.
+        """
+        connection = self.connection
+        if self.is_done or self.took_ns() < tcp_options.HALF_CLOSE_WAIT_S * NS_PER_S:
+            return not self.is_done
+        transport = connection.find_transport()
+        sock = None if transport is None else transport.get_extra_info("socket")
+        is_closed = sock is not None and tcp_options.is_closed_by_peer(sock)
+        return not (is_closed or connection.is_half_closed)
 
     def header(self, name: str) -> str:
         """Return the value of the first header with this name, or an empty string."""
@@ -291,6 +302,8 @@ class Exchange:
                 await self.body.claim(memory, client, bytes_max, reject)
             return await self.body.read(bytes_max)
         finally:
+            if self.body.is_delayed and not self.is_waiting:
+                self.abort()
             if self.is_done:
                 raise ConnectionResetError("the client has disconnected")
 

@@ -23,7 +23,6 @@ from etcdpy.http.grpc.sender import Sender
 from etcdpy.http.grpc.server import GrpcConfig, GrpcServer
 from etcdpy.http.http1.connection import Connection
 from etcdpy.http.messages.request_head import HeadReader
-from etcdpy.http.messages.wire import text
 from etcdpy.http.overload.limit_tracking import LimitCounts, Limits
 from etcdpy.http.sockets.acceptor import Acceptor, ConnectionInfo, Listener
 from etcdpy.http.sockets.handshakes import HandshakeQueue
@@ -77,9 +76,6 @@ class Server(ServerState):
         self.read_budget = self._http2.read_budget  # for both protocols
         self._http2.large_requests = self.large_requests
         self.grpc = None if grpc is None else self._http2
-        self._waiting_for_ready: dict[
-            ProtocolDetector, bytes
-        ] = {}  # HTTP/2 clients that connected before `set_ready`
         self._tasks: set[asyncio.Task[None]] = set()  # of asynchronous handlers
         self._acceptor: Acceptor | None = None
         self._is_stopping = False
@@ -109,11 +105,9 @@ class Server(ServerState):
         self.is_ready = True
         if self._acceptor is not None:
             self._acceptor.prefers_http1 = False
-        early, self._waiting_for_ready = self._waiting_for_ready, {}
-        for detector, data in early.items():
-            if detector.transport is not None and not detector.transport.is_closing():
-                detector.transport.resume_reading()
-                self.hand_over(detector, data, is_http2=True)
+        for connection in list(self._connections):
+            if isinstance(connection, ProtocolDetector):
+                connection.release()
 
     def suspend(self) -> None:
         """Close all connections, and never become ready. New HTTP/2 connections are closed too."""
@@ -122,20 +116,6 @@ class Server(ServerState):
             self._acceptor.prefers_http1 = True
         for connection in list(self._connections):
             connection.abort()
-
-    def send_away(self, exchange: Exchange, reason: str, headers: bytes = b"") -> None:
-        """Close the connection, so that a library or a reverse proxy tries another member.
-
-        curl first gets a 503, because `curl --retry` repeats only a complete response. nginx passes
-        on curl's `User-Agent`, but by default adds `Connection: close`.
-        """
-        is_proxy = exchange.framing.is_http10 and exchange.header("Connection") == "close"
-        if is_proxy or not exchange.head.fields.is_from_command_line():
-            exchange.abort()
-            return
-        # Scripts take the output of a read for the value, and no output of a write for a success.
-        body = "" if exchange.head.method == "GET" else f"the member is not ready: {reason}\n"
-        exchange.respond(text(503, body.encode(), headers)._replace(is_closing=True))
 
     async def stop(self, drain_s: float = 0.0) -> None:
         """Close the listeners and connections, and wait until all tasks have ended.
@@ -210,8 +190,7 @@ class Server(ServerState):
             connection.abort()
             return
         if is_http2 and not self.is_ready:
-            transport.pause_reading()
-            self._waiting_for_ready[connection] = data
+            connection.hold(data)
             return
         successor: _AnyConnection
         if is_http2:

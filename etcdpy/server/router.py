@@ -7,6 +7,7 @@ Source: spec/v2/keys.md section 1, spec/v2/config.md sections 6 and 7.
 import logging
 import re
 from collections.abc import Callable, Coroutine, Mapping
+from functools import partial
 from typing import TYPE_CHECKING, Any, Protocol
 
 from etcdpy.http.cors_and_hosts import AccessPolicy
@@ -15,9 +16,11 @@ from etcdpy.http.grpc.server import GrpcConfig
 from etcdpy.http.messages import wire
 from etcdpy.http.messages.target import TargetError, host_of
 from etcdpy.http.messages.wire import Response
+from etcdpy.http.overload.flow_control import FlowControl
 from etcdpy.http.overload.limit_tracking import DEFAULT_LIMITS, Limits
 from etcdpy.http.server import CONNECTIONS_MAX, Server
 from etcdpy.http.sockets.acceptor import format_remote_address
+from etcdpy.server.not_ready import send_away
 from etcdpy.server.v2.backend import Backend
 from etcdpy.server.v2.keys_api import KeysApi
 from etcdpy.server.v2.metering import API_PREFIX, Metering
@@ -89,7 +92,7 @@ class Router(Server):
         self.intercept: Callable[[Exchange], bool] | None = None
         #: The prefixes of the request targets that are served even before `set_ready`.
         self.early_targets: tuple[bytes, ...] = ()
-        self._held: list[Exchange] = []  # the other requests that have arrived until then
+        self._held: dict[Exchange, None] = {}  # the other requests, in the order of arrival
 
     def set_ready(self) -> None:
         """Start serving, now that the member has joined and its cluster ID is known."""
@@ -102,10 +105,10 @@ class Router(Server):
                 backend, self.spawn, bytes_max, self._metering, self.keys_audit
             )
         super().set_ready()
-        held, self._held = self._held, []
+        held, self._held = self._held, {}
         for exchange in held:
-            if not exchange.is_done:
-                self.serve(exchange)
+            exchange.responder = None
+            self.serve(exchange)
 
     def serve(self, exchange: Exchange) -> None:
         """Handle a request. Requests for JSON-safe keys bypass the routing table."""
@@ -139,17 +142,23 @@ class Router(Server):
             self.fail(exchange, error)
 
     def _hold(self, exchange: Exchange) -> None:
-        """Keep a request until the server is ready, and forget those whose clients have left.
+        """Keep a request until the server is ready, or until its client leaves.
 
         It never gets an error instead: Patroni and python-etcd try the next member only after a
         timeout or a broken response.
         """
         if self.is_suspended:
-            self.send_away(exchange, "it is suspended; see /readyz")
+            send_away(exchange, "it is suspended; see /readyz")
             return
-        if len(self._held) > 2 * self.serving_count:
-            self._held = [one for one in self._held if not one.is_done]
-        self._held.append(exchange)
+        self._held[exchange] = None
+        if exchange.body is not None:
+            exchange.body.is_delayed = True
+        FlowControl(exchange, on_disconnect=partial(self._drop, exchange))
+
+    def _drop(self, exchange: Exchange) -> None:
+        """Forget a request whose client has left: it may have made later writes elsewhere."""
+        self._held.pop(exchange, None)
+        exchange.abort()
 
     def _route(self, exchange: Exchange) -> None:
         """Dispatch a request to its handler."""

@@ -1,23 +1,27 @@
-"""Each client library, at its defaults, does at least as well on etcdpy as on the real etcd.
+"""Each client, at its defaults, does at least as well as on etcd and on the previous release.
 
-A scenario passes if it has no fault on etcdpy. A fault is accepted only if `LIMITS` lists it and
-the real etcd shows it too. To test an older etcdpy, from 0.4.0 on, set `ETCDPY_RELEASE` to its
-commit.
+A scenario passes if it has no fault on etcdpy. A fault is accepted only if `LIMITS` lists it, and
+both the real etcd and the previous release show it too. To test an older etcdpy, from 0.4.0 on, set
+`ETCDPY_RELEASE` to its commit.
 """
 
 import os
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack
+from itertools import product
+from pathlib import Path
 
 import pytest
 
 from tests.acceptance.libraries.catalog import LIBRARIES, Library
 from tests.acceptance.libraries.client import PATIENCE_S
+from tests.acceptance.libraries.http_clients import HTTP_CLIENTS
 from tests.acceptance.libraries.scenarios import SCENARIOS, Scenario, Trial
 from tests.acceptance.libraries.servers import Servers
 from tests.harness.links import Links
 from tests.harness.process import ROOT, Kind
-from tests.harness.releases import unpack_release
+from tests.harness.releases import PREVIOUS, unpack_release
+from tests.harness.unready import Unready
 
 pytestmark = [pytest.mark.acceptance, pytest.mark.live]
 
@@ -60,6 +64,13 @@ def servers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Mapping[Kind, 
         }
 
 
+@pytest.fixture(scope="module")
+def previous(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Servers]:
+    directory = tmp_path_factory.mktemp("previous")
+    with Servers(Kind.ETCDPY, directory, unpack_release(PREVIOUS)) as servers:
+        yield servers
+
+
 def without_errors(faults: set[str]) -> set[str]:
     """Drop the names of the errors. At a stop, etcd's depends on which of its parts ends first."""
     return {fault.partition(":")[0] for fault in faults}
@@ -74,27 +85,44 @@ def without_errors(faults: set[str]) -> set[str]:
         if not scenario.needs & library.lacks
     ],
 )
-def test_a_library_has_no_fault_that_it_does_not_have_on_etcd(
+def test_a_library_has_no_fault_that_it_does_not_have_on_etcd_or_on_the_previous_release(
     library: Library,
     scenario: Scenario,
     servers: Mapping[Kind, Servers],
+    previous: Servers,
     tmp_path_factory: pytest.TempPathFactory,
 ) -> None:
     command = library.command(tmp_path_factory.getbasetemp())
     limits = LIMITS.get((library.name, scenario.name), set())
     silence_s = min((KNOWN_SILENCES_S.get(one, PATIENCE_S) for one in limits), default=PATIENCE_S)
 
-    def faults_on(kind: Kind) -> set[str]:
-        servers[kind].cluster.restart()  # in case an earlier test failed while a member was down
-        with Trial(servers[kind], command, library, silence_s) as trial, trial.recording():
+    def faults_on(side: Servers) -> set[str]:
+        side.cluster.restart()  # in case an earlier test failed while a member was down
+        with Trial(side, command, library, silence_s) as trial, trial.recording():
             scenario.run(trial)
         return trial.faults
 
-    if ours := faults_on(Kind.ETCDPY):
-        theirs = faults_on(Kind.ETCD)
-        both = f"etcdpy: {sorted(ours)}, etcd: {sorted(theirs)}"
-        assert without_errors(ours) <= without_errors(theirs), both
-        assert ours <= limits, both
+    if ours := faults_on(servers[Kind.ETCDPY]):
+        assert ours <= limits
+        assert without_errors(ours) <= without_errors(faults_on(servers[Kind.ETCD]))
+        assert without_errors(ours) <= without_errors(faults_on(previous))
+
+
+@pytest.mark.parametrize(
+    ("name", "state"),
+    [
+        *product(HTTP_CLIENTS, [Unready.JOINING, Unready.SUSPENDED]),
+        *product(["nginx", "curl-named"], [Unready.FULL]),  # the others retry only a 503
+    ],
+    ids=str,
+)
+def test_an_http_client_writes_although_its_first_member_cannot_serve(
+    name: str, state: Unready, servers: Mapping[Kind, Servers], tmp_path: Path
+) -> None:
+    """No fault is accepted here, so neither etcd nor the previous release can do better."""
+    members, path = servers[Kind.ETCDPY].with_unready(state), f"/v2/keys/{name}"
+    assert HTTP_CLIENTS[name](members, path, tmp_path)
+    assert members[1].request("GET", f"{path}?quorum=true").status == 200
 
 
 def test_the_watcher_of_etcd3_py_resumes_behind_a_balancer_after_a_graceful_stop(

@@ -8,7 +8,7 @@ import base64
 import re
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -84,12 +84,15 @@ def test_the_primary_stays_when_the_leader_of_three_is_killed(
         pytest.param(Unready.STARTING, {"ttl": 70, "retry_timeout": 30}, id="starting"),
         pytest.param(Unready.JOINING, {}, id="joining"),
         pytest.param(Unready.SUSPENDED, {"ttl": 70, "retry_timeout": 30}, id="suspended"),
+        pytest.param(Unready.FULL, {"ttl": 70, "retry_timeout": 30}, id="full"),
     ],
 )
 def test_the_primary_stays_when_its_member_restarts_and_cannot_serve(
     kind: Kind, tmp_path: Path, state: Unready, times_s: dict[str, int]
 ) -> None:
-    with three(kind, tmp_path, links=True) as store, Pair(tmp_path, store.etcd, times_s) as pair:
+    with ExitStack() as stack:
+        store = stack.enter_context(three(kind, tmp_path, links=True))
+        pair = stack.enter_context(Pair(tmp_path, store.etcd, times_s))
         cluster, primary = store.cluster, pair.primary
         assert cluster is not None
 
@@ -107,7 +110,7 @@ def test_the_primary_stays_when_its_member_restarts_and_cannot_serve(
         wait_for_cycle()
         with primary.frozen():  # or it could move on while the member's port is closed
             member = next(one for one in cluster.members if one.client_url == used_url())
-            restart_unready(cluster, member, state)
+            restart_unready(cluster, member, state, stack)
         with Writer(primary.database) as writer:
             wait_for_cycle()
             wait_for_cycle()

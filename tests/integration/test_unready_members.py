@@ -21,6 +21,7 @@ from tests.harness.cluster import STEADY, Cluster, ClusterMember
 from tests.harness.healing import DEADLINE_S, HealingCluster, wait_for_reason
 from tests.harness.process import Kind, tied_to_parent
 from tests.harness.unready import Unready, restart_unready
+from tests.server.proxy.v2.serving import ProxyThread
 
 pytestmark = pytest.mark.slow
 
@@ -32,7 +33,6 @@ API_REQUESTS = [
     ("PUT", "/v2/keys/a?value=1"),
     ("GET", "/v2/raw/a"),
     ("POST", "/v3/kv/range"),
-    ("GET", "/version"),  # Patroni's first request in v3
 ]
 SCRIPT = """
 until curl -s "$1/v2/machines" | grep .; do sleep 0.2; done
@@ -59,6 +59,24 @@ def test_python_etcd_leaves_a_starting_member_after_its_timeout(tmp_path: Path) 
         member.wait_for_log("start or reconnect")
 
 
+def test_a_starting_member_does_not_apply_the_writes_of_a_client_that_has_left(
+    tmp_path: Path,
+) -> None:
+    with Cluster(Kind.ETCDPY, tmp_path, 3, links=True) as cluster:
+        member, other = cluster.start().followers()
+        restart_unready(cluster, member, Unready.STARTING)
+        for method, path in (("PUT", "/v2/keys/primary?value=db1"), ("POST", "/v2/keys/q?value=1")):
+            with pytest.raises(TimeoutError):
+                member.request(method, path, deadline_s=0.2)
+            other.request(method, path)
+        other.request("PUT", "/v2/keys/primary?value=db2")
+        cluster.links.heal()
+        member.wait_ready()
+        member.request("PUT", "/v2/keys/later?value=1")
+        assert member.request("GET", "/v2/raw/primary").body == b"db2"
+        assert len(member.request("GET", "/v2/keys/q").json()["node"]["nodes"]) == 1
+
+
 @pytest.fixture(scope="module", params=[Unready.JOINING, Unready.SUSPENDED], ids=str)
 def closed(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
@@ -74,11 +92,32 @@ def test_python_etcd_leaves_a_joining_or_suspended_member(closed) -> None:
     write_with_python_etcd(*closed, PATIENCE_S)
 
 
-def test_a_joining_or_suspended_member_closes_the_connections_of_api_requests(closed) -> None:
-    _, member = closed
+def test_a_joining_or_suspended_member_cuts_off_its_503(closed) -> None:
+    """HAProxy and urllib3 retry after the status, and Patroni after the broken body."""
     for method, path in API_REQUESTS:
-        with pytest.raises(ConnectionError):  # neither a response nor a timeout
-            member.request(method, path, deadline_s=DEADLINE_S)
+        request = raw_http.request(method.encode(), path.encode(), is_last=False)
+        reply = raw_http.exchange(closed[1].client_port, request)
+        assert (reply.status, reply.body) == (503, b"")
+        assert b"\r\nContent-Length: 1\r\n" in reply.data
+
+
+def test_a_program_that_waits_for_the_version_gets_a_connection_error(closed) -> None:
+    """That is also Patroni's first request in v3."""
+    with pytest.raises(ConnectionError):
+        closed[1].request("GET", "/version", deadline_s=DEADLINE_S)
+
+
+@pytest.mark.skipif(shutil.which("curl") is None, reason="curl is not on PATH")
+def test_a_read_of_json_prints_the_reason_so_that_jq_fails(closed) -> None:
+    for path in ("/v2/keys/services", "/v2/members"):
+        output = subprocess.check_output(["curl", "-s", closed[1].client_url + path])
+        assert output.startswith(b"the member is not ready: ")
+
+
+def test_the_v2_proxy_takes_even_a_write_to_the_next_member(closed) -> None:
+    cluster, member = closed
+    with ProxyThread([member.client_url, cluster.leader().client_url]) as proxy:
+        assert raw_http.put_key(proxy.port, path="/v2/keys/proxied")[0] == 201
 
 
 @pytest.mark.skipif(shutil.which("curl") is None, reason="curl is not on PATH")
@@ -99,11 +138,12 @@ def test_wget_gets_a_503_from_a_joining_or_suspended_member(closed) -> None:
     assert raw_http.exchange(closed[1].client_port, get).status == 503
 
 
-def test_nginx_gets_no_response_even_if_its_client_is_curl(closed) -> None:
+@pytest.mark.parametrize("client", [(b"1.0", b"curl/8.0.0"), (b"1.1", b"Patroni/4")], ids=str)
+def test_nginx_gets_no_response(closed, client: tuple[bytes, bytes]) -> None:
     """It then tries another member, or sends a 502, which `curl --retry` repeats."""
-    request = b"GET /v2/keys HTTP/1.0\r\nConnection: close\r\nUser-Agent: curl/8.0.0\r\n\r\n"
+    request = b"GET /v2/keys HTTP/%b\r\nHost: x\r\nConnection: close\r\nUser-Agent: %b\r\n\r\n"
     with socket.create_connection(("127.0.0.1", closed[1].client_port), PATIENCE_S) as connection:
-        connection.sendall(request)
+        connection.sendall(request % client)
         with suppress(ConnectionResetError):
             assert connection.recv(1024) == b""
 

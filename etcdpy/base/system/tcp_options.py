@@ -1,4 +1,4 @@
-"""Sets the TCP options that have different names and numbers on each platform.
+"""Sets and reads the TCP options that have different names and numbers on each platform.
 
 Never use one platform's number on another: Linux's TCP_KEEPIDLE is TCP_NOPUSH on macOS, which holds
 back every small response.
@@ -8,12 +8,16 @@ Source: tcp(7) of Linux; netinet/tcp.h of macOS.
 
 import fcntl
 import socket
+import struct
 import sys
 import termios
 from contextlib import suppress
 
 #: The idle time before the first probe, and the interval between probes, as in Go.
 KEEPALIVE_S = 30
+#: A client that has closed its side of the connection, as `nc -N` does, may still be reading. If
+#: the server has not begun its request after this time, the client is taken to have left.
+HALF_CLOSE_WAIT_S = 5
 
 
 def _find_keepalive_options() -> tuple[int, ...]:
@@ -27,6 +31,9 @@ def _find_keepalive_options() -> tuple[int, ...]:
 _KEEPALIVE_OPTIONS = _find_keepalive_options()
 _NOTSENT_LOWAT: int = getattr(socket, "TCP_NOTSENT_LOWAT", 25 if sys.platform == "linux" else 0)
 _MACOS_SO_NWRITE = 0x1024
+_LINUX_TCP_INFO, _LINUX_CLOSE_WAIT = 11, 8
+#: `tcpi_state` and `tcpi_last_data_recv` of Linux's `struct tcp_info`.
+_STATE_AND_SILENCE_MS = struct.Struct("B51xI")
 
 
 def enable_keepalive(connection: socket.socket) -> None:
@@ -52,3 +59,20 @@ def count_unacknowledged(connection: socket.socket) -> int:
         found = fcntl.ioctl(connection.fileno(), termios.TIOCOUTQ, bytes(4))
         return int.from_bytes(found, sys.byteorder)
     return 0
+
+
+def is_closed_by_peer(connection: socket.socket, silent_s: float = 0) -> bool:
+    """Return whether the peer has closed its side, and has sent no data for `silent_s`.
+
+    This also works while there is unread data. It is always false except for TCP on Linux.
+    """
+    if sys.platform != "linux":
+        return False
+    try:
+        info = connection.getsockopt(
+            socket.IPPROTO_TCP, _LINUX_TCP_INFO, _STATE_AND_SILENCE_MS.size
+        )
+    except OSError:
+        return False
+    state, silent_ms = _STATE_AND_SILENCE_MS.unpack(info)
+    return bool(state == _LINUX_CLOSE_WAIT and silent_ms >= silent_s * 1000)

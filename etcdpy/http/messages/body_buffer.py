@@ -51,6 +51,7 @@ class Body:
         "expects_continue",
         "is_awaited",
         "is_chunked",
+        "is_delayed",
         "is_over",
         "left_bytes",
     )
@@ -77,6 +78,7 @@ class Body:
         self.is_over = False
         self.expects_continue = expects_continue
         self.is_awaited = False
+        self.is_delayed = False  # the server has made it wait, without reading the socket
         self.error_text = b""  # Go's error text if the body is truncated or malformed
 
     @property
@@ -175,6 +177,7 @@ class Body:
             self.on_stall()
         self._on_change()
         while claim.is_waiting and not self.is_over:
+            self.is_delayed = True
             await self._change()
         self._on_change()
 

@@ -93,10 +93,6 @@ class Fields:
         self.has_expectation = has_expectation
         self.is_from_browser = is_from_browser
 
-    def is_from_command_line(self) -> bool:
-        """Return whether the client is curl or wget, which cannot fail over to another member."""
-        return self.headers.get("User-Agent", "").startswith(("curl/", "Wget"))
-
     def with_authorization(self, value: bytes) -> "Fields":
         """Return a copy with the Authorization header that was removed before caching."""
         return Fields(

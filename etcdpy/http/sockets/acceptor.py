@@ -2,7 +2,7 @@
 
 asyncio's servers accept without limit, but each idle connection holds a file descriptor, and the
 WAL and the snapshots need descriptors too. At the limit, new connections wait in the kernel's queue
-until another connection closes, as with etcd.
+until another connection closes, as with etcd. One whose client has left meanwhile is not read.
 
 A socket may serve plain HTTP, TLS, or both, in which case the first byte decides. A TLS-only socket
 closes a plain connection without responding. A TLS connection gets its protocol only after the
@@ -25,6 +25,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, cast
 from etcdpy.base.go.addresses import canonical_ip, join_host_port
 from etcdpy.base.log_thinning import LogThinner
 from etcdpy.base.loops import running_loop
+from etcdpy.base.system import tcp_options
 from etcdpy.base.tasks import report
 from etcdpy.base.tracebacks import drop_tracebacks
 from etcdpy.http.sockets.handshakes import HandshakeQueue
@@ -199,6 +200,9 @@ class Acceptor:
                 self._pause()
                 self._timer = self._loop.call_later(ACCEPT_RETRY_DELAY_S, self._retry_accept)
                 return
+            if tcp_options.is_closed_by_peer(accepted, tcp_options.HALF_CLOSE_WAIT_S):
+                accepted.close()  # its write would undo those that the client has made since
+                continue
             self._open_count += 1
             self._resume(self._connect(accepted, listener, address), listener)
         self.full_count += 1

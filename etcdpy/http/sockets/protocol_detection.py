@@ -3,14 +3,18 @@
 The transport is then handed to the matching protocol, so the check runs once per connection. A TLS
 connection passes through here only if it has negotiated HTTP/2. A plain one starts as HTTP/1, and
 comes here only if its first bytes match the preface: changing the protocol costs system calls.
+An HTTP/2 connection also stays here until the server is ready.
 """
 
 import asyncio
 from typing import Protocol, cast
 
-from etcdpy.http.http2.frames import PREFACE
+from etcdpy.http.http2.frames import HEADER_SIZE, PREFACE, RST_STREAM
 from etcdpy.http.overload.limit_tracking import Limit, LimitCounts, Limits
 from etcdpy.http.sockets.acceptor import ConnectionInfo
+
+#: What a client may send before the server is ready. Flow control allows only 64 KiB of messages.
+HELD_BYTES_MAX = 1024 * 1024
 
 
 class DetectorOwner(Protocol):
@@ -32,7 +36,7 @@ class DetectorOwner(Protocol):
 class ProtocolDetector(asyncio.Protocol):
     """The protocol of a new connection until its HTTP version is known."""
 
-    __slots__ = ("_data", "_loop", "_owner", "_timer", "info", "transport")
+    __slots__ = ("_data", "_frame_at", "_held", "_loop", "_owner", "_timer", "info", "transport")
 
     #: Every connection class has this attribute. At this stage, no request has been read yet.
     has_pending_request = False
@@ -43,6 +47,8 @@ class ProtocolDetector(asyncio.Protocol):
         self._owner = owner
         self._loop = loop
         self._data = b""
+        self._held: bytearray | None = None  # the input since `hold`
+        self._frame_at = len(PREFACE)  # the offset of its first frame that is not checked
         self._timer: asyncio.TimerHandle | None = None
         self.info = info
         self.transport: asyncio.Transport | None = None
@@ -54,6 +60,9 @@ class ProtocolDetector(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         """Compare the first bytes with the HTTP/2 preface."""
+        if self._held is not None:
+            self._keep(self._held, data)
+            return
         if self._data:
             data = self._data + data
         if not PREFACE.startswith(data[: len(PREFACE)]):
@@ -65,6 +74,26 @@ class ProtocolDetector(asyncio.Protocol):
             head_timeout_s = self._owner.limits.head_timeout_s
             if self._timer is None and head_timeout_s is not None:
                 self._timer = self._loop.call_later(head_timeout_s, self._close_slow_client)
+
+    def hold(self, data: bytes) -> None:
+        """Keep an HTTP/2 connection until `release`. Reading continues, to notice if it closes."""
+        self._data, self._held = b"", bytearray()
+        self._keep(self._held, data)
+
+    def release(self) -> None:
+        """Hand the connection over if it is held."""
+        if self._held is not None:
+            self._hand_over(bytes(self._held), is_http2=True)
+
+    def _keep(self, held: bytearray, data: bytes) -> None:
+        """Close the connection if a call is cancelled, because that call would still run first."""
+        held += data
+        is_cancelled = False
+        while not is_cancelled and (at := self._frame_at) + HEADER_SIZE <= len(held):
+            is_cancelled = held[at + 3] == RST_STREAM
+            self._frame_at += HEADER_SIZE + int.from_bytes(held[at : at + 3], "big")
+        if is_cancelled or len(held) > HELD_BYTES_MAX:
+            self.abort()
 
     def eof_received(self) -> bool:
         """Pass an incomplete preface to the HTTP/1 protocol, which rejects it."""

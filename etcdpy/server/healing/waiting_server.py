@@ -1,8 +1,7 @@
 """Serves a process's ports while it has no store: probes, and the requests of peers.
 
 `/livez` passes, so that no supervisor kills the process, and `/readyz` says what it waits for.
-A library's API request gets no response: its connection is closed, so that it tries another member,
-as it does if this one is stopped. curl and wget get a 503.
+An API request is sent away, so that its client tries another member.
 """
 
 import logging
@@ -28,6 +27,7 @@ from etcdpy.http.server import Server
 from etcdpy.server.healing.join_protocol import JOIN_PATH
 from etcdpy.server.monitoring.metrics.exposition import CONTENT_TYPE, render
 from etcdpy.server.monitoring.metrics.healing import WAITING
+from etcdpy.server.not_ready import send_away
 
 log: Final = logging.getLogger("etcdpy.etcdserver")
 
@@ -81,7 +81,7 @@ class WaitingServer(Server):
         reason = waiting.condition.refusal
         if not self._is_for_peers:
             if (response := _maybe_respond_to_client(path, reason)) is None:
-                self.send_away(exchange, reason, header_of(reason))
+                send_away(exchange, reason)
             else:
                 exchange.respond(response._replace(is_closing=True))
         elif path == JOIN_PATH.encode() and waiting.serve_join is not None:

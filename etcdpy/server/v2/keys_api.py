@@ -20,6 +20,7 @@ from etcdpy.base.loops import running_loop, to_thread
 from etcdpy.base.tuples import fast_constructor
 from etcdpy.cluster.apply.applier import ResultReceiver
 from etcdpy.http.exchange import Exchange
+from etcdpy.http.known_clients import is_command_line
 from etcdpy.http.messages.body_buffer import BodyError
 from etcdpy.http.messages.request_head import CHUNKED
 from etcdpy.http.messages.wire import Request
@@ -190,8 +191,11 @@ class KeysApi:
             await pending()
         except EtcdError as error:
             self.responses.reject(error, exchange)
-        else:
+            return
+        if exchange.is_waiting:
             self._run(plan, exchange)
+        else:
+            exchange.abort()
 
     # Execution
 
@@ -232,7 +236,7 @@ class KeysApi:
 
     def _turn_away(self, exchange: Exchange, method: str) -> None:
         error = EtcdError(RAFT_INTERNAL, self._backend.writes.refusal.encode())
-        can_fail_over = not exchange.head.fields.is_from_command_line()  # see `Server.send_away`
+        can_fail_over = not is_command_line(exchange.head)
         self.responses.fail(error, exchange, method, is_left_behind=can_fail_over)
 
     def _is_file(self, path: bytes) -> bool:

@@ -12,6 +12,7 @@ from typing import Final
 
 from etcdpy.base.errors import EtcdError
 from etcdpy.http.exchange import Exchange
+from etcdpy.http.known_clients import is_default_nginx
 from etcdpy.http.messages import wire
 from etcdpy.http.usage.usage import WatchUsage
 from etcdpy.server.replica.notifier import SLICE_S
@@ -321,13 +322,15 @@ def turn_away(exchange: Exchange, response: wire.Response) -> None:
     """Reject a request so that the client tries another member, but not at once.
 
     Go's client moves on after status 500, but python-etcd only after a broken response. So the
-    whole body is sent, and the connection is later closed in place of the last chunk.
+    whole body is sent, and the connection is later closed in place of the last chunk. nginx gets
+    only the close.
     """
-    loop = exchange.connection.server.loop
-    if exchange.framing.is_http10:  # or HTTP/2: there are no chunks
+    loop, is_nginx = exchange.connection.server.loop, is_default_nginx(exchange.head)
+    if exchange.framing.is_http10 and not is_nginx:  # or HTTP/2: there are no chunks
         loop.call_later(TURN_AWAY_S, exchange.respond, response)
         return
     exchange.audit(response.status, response.body)
-    head = wire.status_line(response.status) + exchange.cors + response.headers + exchange.date
-    exchange.write(head + b"Transfer-Encoding: chunked\r\n\r\n" + wire.chunk(response.body))
+    if not is_nginx:
+        head = wire.status_line(response.status) + exchange.cors + response.headers + exchange.date
+        exchange.write(head + b"Transfer-Encoding: chunked\r\n\r\n" + wire.chunk(response.body))
     loop.call_later(TURN_AWAY_S, exchange.abort)

@@ -13,10 +13,10 @@ from etcdpy.base.errors import EtcdError
 from etcdpy.base.go.grpc_codes import Code
 from etcdpy.http.grpc.calls import Call
 from etcdpy.http.grpc.methods import RpcError
+from etcdpy.http.known_clients import go_client_fields
 from etcdpy.pb.errors import TOO_MANY_OPERATIONS, V3Error
 from etcdpy.pb.txn import NestingError
 from etcdpy.pb.wire import MalformedError
-from etcdpy.server.v3.stream_gate import version_fields
 
 NOT_CAPABLE: Final = error_texts.NOT_CAPABLE.decode()
 NOT_FOR_LEARNER: Final = "etcdserver: rpc not supported for learner"
@@ -31,7 +31,7 @@ def learner_error(call: Call) -> RpcError:
     Go's client tries another endpoint only if the code is the one of its own release, which changed
     in 3.6. It reopens a stream only after UNAVAILABLE, in every release.
     """
-    fields = version_fields(call.head)
+    fields = go_client_fields(call.head)
     release = _RELEASE.match(fields[0][1]) if fields else None
     is_unary = not (call.method.is_stream or call.method.is_endless)
     if is_unary and release and (int(release[1]), int(release[2])) >= (3, 6):

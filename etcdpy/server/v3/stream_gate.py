@@ -12,15 +12,10 @@ from etcdpy.base.loop_protocol import Loop
 from etcdpy.http.grpc.calls import Call
 from etcdpy.http.grpc.request_head import Head
 from etcdpy.http.grpc.stream_method import StreamMethod
-from etcdpy.http.http2.hpack import Field
+from etcdpy.http.known_clients import go_client_fields
 
 #: A new stream is rejected after this time, because Go's client reopens a watch without a pause.
 REJECTION_DELAY_S: Final = 0.1
-
-
-def version_fields(head: Head) -> list[Field]:
-    """Return the metadata that identifies etcd's Go client, if the call has it."""
-    return [field for field in head.metadata if field[0] == b"client-api-version"]
 
 
 def is_resumed(head: Head) -> bool:
@@ -29,7 +24,7 @@ def is_resumed(head: Head) -> bool:
     Others, such as python-etcd3, would lose their watches for good. Our own clients and the gRPC
     proxy require a leader on each stream that they resume.
     """
-    return head.requires_leader or bool(version_fields(head))
+    return head.requires_leader or bool(go_client_fields(head))
 
 
 class _Ignored(StreamMethod):

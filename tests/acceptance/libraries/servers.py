@@ -42,7 +42,7 @@ class Servers(ExitStack):
         if state not in self._unready:
             cluster = self._start_cluster(self._directory / state, links=True)
             members = [*cluster.followers(), cluster.leader()]
-            restart_unready(cluster, members[0], state)
+            restart_unready(cluster, members[0], state, self)
             self._unready[state] = members
         return self._unready[state]
 

@@ -55,6 +55,12 @@ def test_only_curl_gets_a_complete_response_to_a_refused_write(server, agent, is
     assert (b"Content-Length" in head) == is_complete
 
 
+def test_nginx_gets_no_response_to_a_refused_write(server):
+    server.backend.writes.refusal = "its disk is full"
+    head = b"PUT /v2/keys/a?value=1 HTTP/1.0\r\nConnection: close\r\nUser-Agent: curl/8\r\n\r\n"
+    assert exchange(server.port, head).data == b""
+
+
 def test_a_write_waits_for_room_in_the_window_and_is_then_applied(server):
     queue = server.backend.writes
     queue.window.size_bytes = 0

@@ -20,12 +20,12 @@ from etcdpy.http.grpc.calls import Call
 from etcdpy.http.grpc.local import InProcessServer, LocalClient
 from etcdpy.http.grpc.methods import Method, RpcError
 from etcdpy.http.http2.hpack import Field
+from etcdpy.http.known_clients import go_client_fields
 from etcdpy.pb.errors import COMPACTED, STOPPED
 from etcdpy.pb.generated import protobuf, rpc_pb2
 from etcdpy.server.v3.async_methods import AsyncMethod
 from etcdpy.server.v3.errors import NO_LEADER, NOT_CAPABLE, NOT_FOR_LEARNER, learner_error
 from etcdpy.server.v3.messages import parse
-from etcdpy.server.v3.stream_gate import version_fields
 
 #: The TTL of the lease granted to a caller that has none. It is not renewed.
 DEFAULT_TTL_S: Final = 60
@@ -155,7 +155,7 @@ class InternalClient:
         self._client = client
         self._call = call
         self._is_stream = is_stream
-        self._watch_fields = version_fields(call.head) if is_stream else []
+        self._watch_fields = go_client_fields(call.head) if is_stream else []
         self._fields = self._later_fields = _credentials_of(call)
         if call.head.requires_leader:
             self._fields = [*self._fields, (b"hasleader", b"true")]

@@ -16,6 +16,7 @@ from etcdpy.base.loops import running_loop
 from etcdpy.http.exchange import Exchange
 from etcdpy.http.grpc.client_call import TIMED_OUT, Status
 from etcdpy.http.grpc.local_call import LocalStream
+from etcdpy.http.known_clients import is_etcd3_py
 from etcdpy.http.messages.body_buffer import BodyError
 from etcdpy.http.messages.wire import Response
 from etcdpy.http.overload.flow_control import FlowControl
@@ -226,9 +227,7 @@ class HttpClient(HttpOutput):
         self, exchange: Exchange, stream: LocalStream, text_bytes_max: int, memory: ResponseMemory
     ) -> None:
         exchange.send_continue()
-        # etcd3-py's Watcher resumes after a broken connection, but dies of an error line, which
-        # other clients expect. Only that library spells this header with an underscore.
-        super().__init__(exchange, stream, aborts=bool(exchange.header("User_agent")))
+        super().__init__(exchange, stream, aborts=is_etcd3_py(exchange.head))
         self._memory = memory
         self._chunk: _Chunk | None = None  # while a long response is converted or sent
         self._body = exchange.open_body()

@@ -131,7 +131,9 @@ class Socket:
     def gettimeout(self) -> float:
         return 0.0
 
-    def getsockopt(self, _level, name) -> int:
+    def getsockopt(self, _level, name, size=None) -> int:
+        if size is not None:
+            raise _error(errno.ENOPROTOOPT)
         return self._error if name == socket.SO_ERROR else 0
 
     def getsockname(self):

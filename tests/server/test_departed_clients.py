@@ -1,0 +1,145 @@
+"""A request that waits before it is proposed ends when its client leaves, and writes nothing.
+
+Otherwise it would later undo the writes that the client has meanwhile made at another member.
+"""
+
+import asyncio
+import socket
+from contextlib import ExitStack
+from unittest.mock import Mock
+
+import pytest
+
+from etcdpy.base.system import tcp_options
+from etcdpy.http.grpc.server import GrpcConfig
+from etcdpy.http.http2 import frames
+from etcdpy.http.overload.large_requests import LargeRequests
+from etcdpy.http.sockets.protocol_detection import HELD_BYTES_MAX
+from tests.harness.process import wait_until
+from tests.harness.raw_http import DEADLINE_S, connect, get_key, put, read_all, read_response
+from tests.http.grpc.services import LATE, Services
+from tests.http.server import ServerThread
+from tests.http.sockets.caller import Caller
+
+PATH = b"/v2/keys/a"
+#: More than a connection reads ahead, so that the end of the input is not read either.
+LARGE = b"value=" + b"x" * 300_000
+
+
+@pytest.fixture
+def impatient(monkeypatch):
+    """Every request is old enough for a closed socket to count."""
+    monkeypatch.setattr(tcp_options, "HALF_CLOSE_WAIT_S", 0, raising=False)
+
+
+def wait_for(condition):
+    wait_until(condition, DEADLINE_S, "the server's state")
+
+
+def send(server, data):
+    """Return the connection of a request, once the server has begun it."""
+    count, sock = server.server.serving_count, connect(server.port)
+    sock.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 1 << 20)
+    sock.sendall(data)
+    wait_for(lambda: server.server.serving_count > count)
+    return sock
+
+
+def check_that_nothing_is_left(server):
+    wait_for(lambda: not server.server.connection_count)
+    assert get_key(server.port)[0] == 404
+    assert server.errors == []
+
+
+def test_a_starting_member_forgets_a_request_at_once():
+    with ServerThread(is_ready=False) as server:
+        with send(server, put(b"/v2/keys/b", b"value=1")) as staying:
+            send(server, put(PATH, b"value=1")).close()
+            wait_for(lambda: server.server.connection_count == 1)
+            server.call(server.server.set_ready)
+            assert read_response(staying).startswith(b"HTTP/1.1 201 ")
+        check_that_nothing_is_left(server)
+
+
+@pytest.mark.usefixtures("impatient")
+def test_a_starting_member_drops_a_write_whose_body_it_had_not_read():
+    with ServerThread(is_ready=False) as server:
+        with send(server, put(b"/v2/keys/b", LARGE)) as staying:
+            send(server, put(PATH, LARGE)).close()
+            server.call(server.server.set_ready)
+            assert read_all(staying).startswith(b"HTTP/1.1 201 ")
+        check_that_nothing_is_left(server)
+
+
+@pytest.mark.usefixtures("impatient")
+def test_a_write_that_has_waited_for_memory_is_dropped():
+    with ServerThread() as server:
+        http, data = server.server, put(PATH, LARGE)
+        http.large_requests = server.call(lambda: LargeRequests(http.loop, len(LARGE)))
+        with send(server, put(b"/v2/keys/b", LARGE)[:-1]) as first:
+            send(server, data).close()
+            first.sendall(b"x")
+            read_all(first)
+        check_that_nothing_is_left(server)
+
+
+@pytest.mark.parametrize("has_left", [True, False])
+def test_a_write_whose_password_check_takes_long_is_dropped(monkeypatch, has_left):
+    with ServerThread() as server:
+        checked, authorizer = server.call(asyncio.Event), server.backend.authorizer
+        monkeypatch.setattr(authorizer.store, "is_enabled", lambda: True)
+        monkeypatch.setattr(authorizer, "authorize_key", Mock(return_value=checked.wait))
+        with send(server, put(PATH, b"value=1")) as sock:
+            sock.shutdown(socket.SHUT_WR)
+            monkeypatch.setattr(tcp_options, "HALF_CLOSE_WAIT_S", 0 if has_left else 1000, False)
+            server.call(checked.set)
+            assert bool(read_all(sock)) != has_left
+        assert (server.backend.tree.find_node(b"/1/a") is None) == has_left
+
+
+@pytest.mark.usefixtures("impatient")
+def test_a_write_that_has_waited_in_the_kernels_queue_is_dropped():
+    with ServerThread() as server:
+        server.call(lambda: server.server.set_connections_max(1))
+        with connect(server.port):
+            wait_for(lambda: server.server.full_count)
+            with connect(server.port) as sock:
+                sock.sendall(put(PATH, b"value=1"))
+        assert get_key(server.port)[0] == 404
+
+
+def test_a_client_that_half_closes_at_once_is_served_from_the_kernels_queue(monkeypatch):
+    monkeypatch.setattr(tcp_options, "HALF_CLOSE_WAIT_S", 1000, raising=False)
+    with ServerThread() as server, ExitStack() as stack:
+        server.call(lambda: server.server.set_connections_max(1))
+        with connect(server.port):
+            wait_for(lambda: server.server.full_count)
+            sock = stack.enter_context(connect(server.port))
+            sock.sendall(put(PATH, b"value=1"))
+            sock.shutdown(socket.SHUT_WR)
+        assert read_all(sock).startswith(b"HTTP/1.1 201 ")
+
+
+@pytest.mark.parametrize(
+    "last",
+    [
+        pytest.param(None, id="closed"),
+        pytest.param(frames.frame(frames.RST_STREAM, 0, b"\0\0\0\1", b"\0\0\0\x08"), id="reset"),
+        pytest.param(bytes(HELD_BYTES_MAX), id="too much"),
+    ],
+)
+def test_a_starting_member_forgets_a_grpc_call(last):
+    services = Services()
+    with ServerThread(grpc=GrpcConfig(services.by_path()), is_ready=False) as server:
+        with connect(server.port) as staying, connect(server.port) as leaving:
+            Caller(staying).begin(LATE, b"staying")
+            Caller(leaving, portion_bytes=5).begin(LATE, b"leaving")
+            wait_for(lambda: server.server.connection_count == 2)
+            if last is None:
+                leaving.close()
+            else:
+                leaving.sendall(last)
+            wait_for(lambda: server.server.connection_count == 1)
+            server.call(server.server.set_ready)
+            wait_for(lambda: services.late.messages)
+        assert services.late.messages == [b"staying"]
