@@ -8,13 +8,19 @@ index_of() {  # an event; the shell's ${event#*...} would take quadratic time on
     printf '%s\n' "$1" | grep -o '"modifiedIndex":[0-9]*' | head -n 1 | tr -dc 0-9
 }
 
-seen=${2:-$(v2 "/raw$directory?quorum=true" -o /dev/null -w '%header{x-etcd-index}')} || exit
+seen=$2
+if [ -z "$seen" ]; then
+    v2_try "/raw$directory?quorum=true" || { status=$?; v2_report; exit "$status"; }
+    seen=$v2_index
+fi
 while :; do
     watch="/keys$directory?wait=true&recursive=true&waitIndex=$((seen + 1))"
-    event=$(v2 "$watch" --no-fail -m 45 2>/dev/null) || event=
-    case $event in
-        '{"action":'*) printf '%s\n' "$event"; seen=$(index_of "$event") ;;
-        '{"errorCode":401,'* | '{"errorCode":110,'*) printf '%s\n' "$event" >&2; exit 1 ;;
-        *) sleep 1 ;;
+    # After a failure, curl's message follows the body.
+    event=$(v2 "$watch" -m 45 --no-fail --fail-with-body --no-show-error -w '%{errormsg}')
+    case $?:$event in
+        0:'{"action":'*) printf '%s\n' "$event"; seen=$(index_of "$event") ;;
+        22:'{"errorCode":401,'* | 22:'{"errorCode":110,'*) printf '%s\n' "$event" | head -n 1 >&2; exit 1 ;;
+        0: | 18:'{"action":'* | 28:'Operation timed out'*) sleep 1 ;;  # no event, or only part of one
+        *) printf '%s\n' "$event" >&2; sleep 1 ;;
     esac
 done

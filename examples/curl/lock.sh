@@ -5,7 +5,7 @@
 
 key=/raw$1; shift
 me=$(cat /proc/sys/kernel/random/uuid) || exit
-create() { v2 "$key?ttl=30&prevExist=false" -XPUT -d "$me" -w '%{http_code} %header{x-etcd-index}'; }
+create() { v2_try "$key?ttl=30&prevExist=false" -XPUT -d "$me"; }
 renew() { v2 "$key?ttl=30&refresh=true&prevValue=$me" -XPUT -m 3; }
 
 # The job is a session, in which programs such as `timeout` start more process groups.
@@ -18,11 +18,11 @@ running() { kill -0 "$job" || ! left=$(job_groups) || [ -n "$left" ]; } 2>/dev/n
 signal() { kill "-$1" $(job_groups); } 2>/dev/null
 
 # If the renewal succeeds, the key is ours, even if the response to its creation was lost.
-until { result=$(create); renew; } 2>/dev/null; do
-    case $result in
-        412*) sleep 1; v2 "$key?after=${result#* }" -m 60 >/dev/null 2>&1 ;;
-        000* | 2* | 429* | 5*) echo 'lock.sh: waiting for the cluster' >&2; sleep 1 ;;
-        *) echo "lock.sh: HTTP status ${result% *}" >&2; exit 1 ;;
+until create; renew >/dev/null 2>&1; do
+    case $v2_status in
+        412) sleep 1; v2 "$key?after=$v2_index" -m 60 >/dev/null 2>&1 ;;
+        000 | 2* | 429 | 5*) v2_report; echo 'lock.sh: waiting for the cluster' >&2; sleep 1 ;;
+        *) v2_report; echo "lock.sh: HTTP status $v2_status" >&2; exit 1 ;;
     esac
 done
 

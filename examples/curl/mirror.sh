@@ -8,7 +8,13 @@ download() (  # prints the listing's index
     umask 077  # the listing may hold secrets
     # The curl of a killed mirror.sh may still be waiting. It keeps the file that is removed here.
     rm -f "$file.new"
-    v2 "/raw$directory/?after=$index" -m 60 -o /dev/fd/3 -w '%header{x-etcd-index}' 3>"$file.new" || exit
+    v2 "/raw$directory/?after=$index" -m 60 --no-fail --fail-with-body \
+        -o /dev/fd/3 -w '%header{x-etcd-index}' 3>"$file.new"
+    case $? in
+        0) ;;
+        22) cat "$file.new" >&2; exit 1 ;;  # the member's reason
+        *) exit 1 ;;
+    esac
     [ -z "$(tail -c 1 "$file.new")" ] || { echo 'mirror.sh: the listing is cut off' >&2; exit 1; }
 )
 replace() {

@@ -4,14 +4,18 @@
 . "$(dirname "$0")/v2.sh" || exit
 
 while :; do
-    case $(v2 "/raw$1?prevIndex=$2" -XPUT --data-raw "$3" -w '%{http_code}' 2>/dev/null) in
+    v2_try "/raw$1?prevIndex=$2" -XPUT --data-raw "$3"
+    case $v2_status in
         200) echo written; exit ;;
         404 | 412) break ;;
-        000 | 429 | 5??) sleep 1 ;;
-        *) echo unknown; exit 2 ;;
+        000 | 429 | 5??) v2_report; sleep 1 ;;
+        *) v2_report; echo unknown; exit 2 ;;
     esac
 done
-change=$(v2 "/keys$1?wait=true&waitIndex=$(($2 + 1))") || change=
+change=$(v2 "/keys$1?wait=true&waitIndex=$(($2 + 1))" --no-fail --fail-with-body) || {
+    [ $? != 22 ] || printf '%s\n' "$change" >&2  # the member's reason
+    change=
+}
 case $change in
     *"\"value\":\"$3\""*) echo written ;;
     *'{"action":'*) echo conflict; exit 1 ;;

@@ -1,5 +1,5 @@
 # shellcheck shell=sh
-# The other scripts read this file, which defines the function `v2`. See docs/guides/curl.md.
+# The other scripts read this file, which defines the function `v2` and its variants. See docs/guides/curl.md.
 
 : "${MEMBERS:=http://127.0.0.1:2379}"  # URLs with spaces between them; edit or export it
 : "${CURL_CONFIG:=}"                   # a file for `curl -K`, with the user, password and CA
@@ -10,7 +10,8 @@ if [ -n "$CURL_CONFIG" ] && [ ! -r "$CURL_CONFIG" ]; then
 fi
 
 v2_curl() {  # `-f` alone would take a proxy's redirect for a success
-    curl -fs -L --max-redirs 0 ${CURL_CONFIG:+-K "$CURL_CONFIG"} "$@"
+    # The keepalive probes end a wait within about ten seconds if the member's machine is gone.
+    curl -fs -L --max-redirs 0 --keepalive-time 1 ${CURL_CONFIG:+-K "$CURL_CONFIG"} "$@"
 }
 
 v2() {  # a path, and options for curl
@@ -20,4 +21,21 @@ v2() {  # a path, and options for curl
         v2_curl -m 1 -o /dev/null "$v2_url/health" && break
     done
     v2_curl -S -m 5 "$v2_url/v2$v2_path" "$@"
+}
+
+# Like `v2`, for a request whose body matters only if it fails. Instead of printing, it sets
+# v2_status (000 without a response), v2_index, and v2_error: the member's reason and curl's message.
+# shellcheck disable=SC2034
+v2_try() {
+    v2_output=$(v2 "$@" --no-fail --fail-with-body --no-show-error \
+        -w '\n%{errormsg}\n%{http_code} %header{x-etcd-index}')
+    v2_exit=$? v2_error=
+    v2_status=$(printf '%s\n' "$v2_output" | tail -n 1)
+    v2_index=${v2_status#* } v2_status=${v2_status% *}
+    [ "$v2_exit" = 0 ] || v2_error=$(printf '%s\n' "$v2_output" | sed '$d; /^$/d')
+    return "$v2_exit"
+}
+
+v2_report() {  # prints the error of the last `v2_try`, if it had one
+    [ -z "$v2_error" ] || printf '%s\n' "$v2_error" >&2
 }

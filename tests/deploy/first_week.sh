@@ -37,7 +37,7 @@ soon 3 "the checks" "result: intact" "set -e; { $(block 'Check the cluster and i
 voting 1 "three voters"
 
 runs 3 "a lost disk" "$(block Steps 1 runbooks/replace-a-member); systemctl start etcdpy"
-home "its keys are back" up "$(read_key 10.0.1.12 services/web)"
+home "its keys are back" up "$(read_key 10.0.1.12 services/web/a)"
 
 on 1 'echo ETCD_SNAPSHOT_COUNT=5000 >>/etc/etcdpy.env; sed -i s/=1h/=2h/ /etc/etcdpy.env'
 home "a fourth machine" "needs no restart" "$(block 'Set up a machine later' 1 $page)"

@@ -7,7 +7,8 @@ import re
 import signal
 import socket
 import stat
-from contextlib import suppress
+import struct
+from contextlib import ExitStack, suppress
 
 import psutil
 import pytest
@@ -24,10 +25,17 @@ __all__ = ["machine", "reader"]  # fixtures
 
 pytestmark = MARKS
 
+SO_ATTACH_FILTER = 26
+BPF_RET = 6
+
 
 def lines_of(loop: Process, count: int) -> list[dict]:
     wait_until(lambda: loop.output().count("\n") >= count, DEADLINE_S, f"{count} lines")
     return [json.loads(line) for line in loop.output().splitlines()]
+
+
+def wait_for_text(reader: Reader, name: str, text: str, count: int) -> None:
+    wait_until(lambda: (reader.read(name) or "").count(text) >= count, DEADLINE_S, text)
 
 
 def processes_of(session: int) -> list[int]:
@@ -38,6 +46,75 @@ def processes_of(session: int) -> list[int]:
             if os.getsid(process.pid) == session and process.status() != psutil.STATUS_ZOMBIE:
                 found.append(process.pid)
     return found
+
+
+def drop_all_packets(connection: socket.socket) -> None:
+    """Make the kernel ignore what arrives for a socket, as a machine without power does."""
+    program = ctypes.create_string_buffer(struct.pack("HBBI", BPF_RET, 0, 0, 0))
+    reference = struct.pack("HP", 1, ctypes.addressof(program))
+    connection.setsockopt(socket.SOL_SOCKET, SO_ATTACH_FILTER, reference)
+
+
+def test_a_wait_moves_on_from_a_machine_that_has_lost_power(reader: Reader) -> None:
+    # Without curl's time limits, only its keepalive probes can end the wait.
+    reader.define('curl() { command curl "$@" -m 600; }')
+    index = reader.put("/d/a", "1")
+    with ExitStack() as connections:
+        loops = []
+        for line in (f"follow.sh /d {index - 1}", "mirror.sh /d file cat file"):
+            with socket.create_server(("127.0.0.1", 0)) as first:
+                first.settimeout(DEADLINE_S)
+                # In quotes, so that the port is not replaced.
+                members = f"http://127.0.0.1:'{first.getsockname()[1]}'\\ http://127.0.0.1:2379"
+                loops.append(reader.cron(f"MEMBERS={members} {line}"))
+                with first.accept()[0] as check:
+                    assert check.recv(65536).startswith(b"GET /health ")
+                    check.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")
+                wait = connections.enter_context(first.accept()[0])
+                assert wait.recv(65536).startswith(b"GET /v2/")
+                drop_all_packets(wait)
+        follower, mirror = loops
+        wait_until(lambda: '"value":"1"' in follower.output(), DEADLINE_S, "the event")
+        wait_until(lambda: "a=1\n" in mirror.output(), DEADLINE_S, "the listing")
+
+
+def test_a_script_prints_the_reason_for_an_error(reader: Reader) -> None:
+    reader.put("/k", "1")
+    for number, (line, code, status) in enumerate(
+        [
+            ("register.sh /k/a up", 104, None),  # None: it keeps trying
+            ("mirror.sh /k file", 104, None),
+            ("follow.sh /d -2", 203, None),
+            ("follow.sh /k", 104, 22),
+            ("lock.sh /k/a echo ran", 104, 1),
+            ("swap.sh /k x new", 203, 2),
+        ]
+    ):
+        script = reader.cron(f"{line} 2> errors{number} || echo status $?")
+        if status is not None:
+            assert script.finish().removeprefix("unknown\n") == f"status {status}\n"
+        wait_for_text(reader, f"errors{number}", f'{{"errorCode":{code},', 1 if status else 2)
+        assert status or script.output() == ""
+        script.kill()
+    assert reader.read("file") is None
+
+
+@pytest.mark.parametrize("line", ["follow.sh /d 1", "lock.sh /l true", "swap.sh /k 1 new"])
+def test_a_script_that_keeps_trying_says_why(machine: Reader, line: str) -> None:
+    machine.cron(f"{line} 2> errors")
+    wait_for_text(machine, "errors", "Failed to connect", 2)
+
+
+def test_a_service_registers_after_the_write_of_the_production_page(reader: Reader) -> None:
+    block = get_block("docs/start/production-cluster.md", "user add").text
+    reader.curl("-f $keys" + block.partition("/v2/keys")[2])
+    service = reader.example("./register.sh")
+    wait_until(
+        lambda: service.output() or reader.curl("$raw/services/web/") == "a=web-a:8080\n",
+        DEADLINE_S,
+        "the registration",
+    )
+    assert "error: 400" not in service.output()
 
 
 @pytest.mark.parametrize("name", ["KILL", "STOP"])
@@ -110,7 +187,7 @@ def test_the_loop_misses_nothing_across_a_restart_and_stops_at_error_401(reader:
     index = reader.put("/other", "1")
     values = ['"modifiedIndex":999999, \\n', "b", "c", "d"]
     reader.put("/d/a", values[0])
-    loop = reader.cron(f"echo $$ > group; sh follow.sh /d {index} || echo status $?")
+    loop = reader.cron(f"echo $$ > group; sh follow.sh /d {index} 2> errors || echo status $?")
     lines_of(loop, 1)
     group = int((reader.directory / "group").read_text())
 
@@ -125,7 +202,8 @@ def test_the_loop_misses_nothing_across_a_restart_and_stops_at_error_401(reader:
     os.killpg(group, signal.SIGSTOP)
     reader.curl('-f -XPUT "$keys/d/a?value=[1-1010]"')
     os.killpg(group, signal.SIGCONT)
-    assert re.search(r'\{"errorCode":401,.*\nstatus 1\n\Z', loop.finish())
+    assert loop.finish().endswith("}\nstatus 1\n")
+    assert re.search(r'\{"errorCode":401,.*\n\Z', reader.read("errors"))
 
 
 def test_the_loop_starts_now_and_repeats_a_watch_that_ends_early(reader: Reader) -> None:
@@ -211,7 +289,7 @@ def test_a_lost_lock_kills_a_job_that_does_not_stop(reader: Reader) -> None:
 
 def test_a_lock_waits_for_the_cluster_but_not_for_a_bad_key(reader: Reader) -> None:
     output = reader.cron("sh lock.sh //l echo ran || echo $?").finish()
-    assert output == "lock.sh: HTTP status 400\n1\n"
+    assert output.endswith("\nlock.sh: HTTP status 400\n1\n")
     reader.member.kill()
     job = reader.cron("sh lock.sh /l echo ran")
     job.wait_for("waiting for the cluster")
