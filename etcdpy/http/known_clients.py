@@ -20,18 +20,22 @@ def is_command_line(head: Head) -> bool:
     return agent.startswith(("curl/", "Wget")) and not is_default_nginx(head)
 
 
-def may_be_nginx(head: Head) -> bool:
-    """Return whether the client may be nginx, which by default asks to close each connection.
+def may_be_proxy(head: Head) -> bool:
+    """Return whether the client may be a proxy that tries the next member only without a response.
 
-    Unless it has `proxy_next_upstream`, nginx tries the next member only if it gets no response at
-    all. It passes on the `User-Agent` of its own client.
+    nginx by default asks to close each connection, and the v2 proxies of etcd and etcdpy add
+    `X-Forwarded-For`. HAProxy, which can retry after a 503, by default does neither.
     """
-    return head.fields.headers.get("Connection") == "close"
+    headers = head.fields.headers
+    return headers.get("Connection") == "close" or "X-Forwarded-For" in headers
 
 
 def is_default_nginx(head: Head) -> bool:
-    """Return whether the client is nginx at its defaults, which also speaks HTTP/1.0."""
-    return head.is_http10 and may_be_nginx(head)
+    """Return whether the client is nginx at its defaults, which moves on only without a response.
+
+    It passes on the `User-Agent` of its own client, but `curl --http1.0` does not ask to close.
+    """
+    return head.is_http10 and head.fields.headers.get("Connection") == "close"
 
 
 def is_etcd3_py(head: Head) -> bool:

@@ -23,8 +23,6 @@ from tests.harness.process import Kind, tied_to_parent
 from tests.harness.unready import Unready, restart_unready
 from tests.server.proxy.v2.serving import ProxyThread
 
-pytestmark = pytest.mark.slow
-
 #: Longer than a member's request timeout, which is 7 s by default.
 PATIENCE_S = 9.0
 API_REQUESTS = [
@@ -114,10 +112,10 @@ def test_a_read_of_json_prints_the_reason_so_that_jq_fails(closed) -> None:
         assert output.startswith(b"the member is not ready: ")
 
 
-def test_the_v2_proxy_takes_even_a_write_to_the_next_member(closed) -> None:
+def test_the_v2_proxy_tries_the_next_member(closed) -> None:
     cluster, member = closed
     with ProxyThread([member.client_url, cluster.leader().client_url]) as proxy:
-        assert raw_http.put_key(proxy.port, path="/v2/keys/proxied")[0] == 201
+        assert raw_http.get_key(proxy.port, "/v2/keys/")[0] == 200
 
 
 @pytest.mark.skipif(shutil.which("curl") is None, reason="curl is not on PATH")
@@ -129,7 +127,8 @@ def test_curl_can_retry_at_a_joining_or_suspended_member(closed, version: str) -
     assert (done.returncode, done.stderr.count(b"503")) == (22, 2)
     done = subprocess.run(put, capture_output=True, check=False)
     assert done.stdout.count(b"not ready") == 2  # a successful PUT prints nothing
-    assert subprocess.check_output([*get, "-w", "%{http_code}"]) == b"503"  # and no false value
+    for url in (get[-1], get[-1].replace("/v2", "//v2")):  # and no false value
+        assert subprocess.check_output([*get[:-1], url, "-w", "%{http_code}"]) == b"503"
 
 
 def test_wget_gets_a_503_from_a_joining_or_suspended_member(closed) -> None:

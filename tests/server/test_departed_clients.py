@@ -16,10 +16,19 @@ from etcdpy.http.http2 import frames
 from etcdpy.http.overload.large_requests import LargeRequests
 from etcdpy.http.sockets.protocol_detection import HELD_BYTES_MAX
 from tests.harness.process import wait_until
-from tests.harness.raw_http import DEADLINE_S, connect, get_key, put, read_all, read_response
+from tests.harness.raw_http import (
+    DEADLINE_S,
+    connect,
+    get_key,
+    put,
+    read_all,
+    read_response,
+    request,
+)
 from tests.http.grpc.services import LATE, Services
 from tests.http.server import ServerThread
 from tests.http.sockets.caller import Caller
+from tests.server.proxy.v2.serving import ProxyThread, url_of
 
 PATH = b"/v2/keys/a"
 #: More than a connection reads ahead, so that the end of the input is not read either.
@@ -59,6 +68,30 @@ def test_a_starting_member_forgets_a_request_at_once():
             server.call(server.server.set_ready)
             assert read_response(staying).startswith(b"HTTP/1.1 201 ")
         check_that_nothing_is_left(server)
+
+
+def test_a_starting_member_keeps_the_read_of_a_client_that_half_closes_at_once(monkeypatch):
+    monkeypatch.setattr("etcdpy.server.router._HALF_CLOSE_NS_MAX", 10**15)
+    with ServerThread(is_ready=False) as server, send(server, request()) as sock:
+        sock.shutdown(socket.SHUT_WR)
+        wait_for(lambda: all(one.connection.is_half_closed for one in server.server._held))
+        server.call(server.server.set_ready)
+        assert read_all(sock).startswith(b"HTTP/1.1 200 ")
+
+
+def test_the_v2_proxy_does_not_keep_a_write_at_a_starting_member(monkeypatch):
+    monkeypatch.setattr("etcdpy.server.proxy.v2.relay.HALF_CLOSED_S_MAX", 0, raising=False)
+    with ServerThread(is_ready=False) as server, ProxyThread([url_of(server.port)]) as proxy:
+
+        def has_write():
+            return server.call(lambda: any(one.head.method == "PUT" for one in server.server._held))
+
+        with connect(proxy.port) as sock:
+            sock.sendall(put(PATH, b"value=1"))
+            wait_for(has_write)
+        wait_for(lambda: not has_write())
+        server.call(server.server.set_ready)
+        assert get_key(server.port)[0] == 404
 
 
 @pytest.mark.usefixtures("impatient")

@@ -163,9 +163,9 @@ class Members:
 
     def check_watch(self, status: int, connection: UpstreamConnection) -> None:
         """Leave a member that cannot serve watches, if there is another. Raises: UpstreamError."""
-        if status == 500 and len(self.available()) > 1:
+        if status in (500, 503) and len(self.available()) > 1:
             connection.close()
-            raise UpstreamError("it has rejected a watch with status 500", is_sent=True)
+            raise UpstreamError(f"it has rejected a watch with status {status}", is_sent=True)
 
     def fail(self, endpoint: Endpoint, reason: str) -> None:
         """Mark a member as unavailable for a while, and log it."""

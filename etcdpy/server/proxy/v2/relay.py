@@ -10,6 +10,7 @@ import asyncio
 import logging
 import time
 
+from etcdpy.base.go.durations import NS_PER_S
 from etcdpy.http.exchange import Exchange
 from etcdpy.http.messages import wire
 from etcdpy.http.messages.body_buffer import Body, BodyError
@@ -26,6 +27,9 @@ log = logging.getLogger("etcdpy.proxy.httpproxy")
 
 #: Read-only methods, which are safe to retry.
 _SAFE_METHODS = frozenset(("GET", "HEAD", "OPTIONS"))
+#: A client that has closed its side may have left, and a starting member would apply its write at
+#: any later time. This outlasts the default request timeout, for a client that is still reading.
+HALF_CLOSED_S_MAX = 8
 
 
 class Relay:
@@ -64,13 +68,22 @@ class Relay:
     def on_half_close(self) -> None:
         """End a watch once its response has started, and a wait for a change before that.
 
-        Other requests complete normally.
+        Other requests complete normally, unless the member keeps them waiting.
         """
-        if not self._has_head and waits_for_change(self._exchange.head):
-            self._exchange.abort()
+        exchange = self._exchange
+        if not self._has_head and waits_for_change(exchange.head):
+            exchange.abort()
+        elif not self._has_head:
+            left_s = HALF_CLOSED_S_MAX - exchange.took_ns() / NS_PER_S
+            timer = asyncio.get_running_loop().call_later(max(left_s, 0), self._abort_if_unanswered)
+            self.task.add_done_callback(lambda _: timer.cancel())
         self._is_ending = self._is_endless
         if self._is_ending and not self._is_mid_event:
             self.end(is_whole=not self._has_heartbeat)
+
+    def _abort_if_unanswered(self) -> None:
+        if not self._has_head:
+            self._exchange.abort()
 
     def on_shutdown(self) -> None:
         """Abort a watch or a wait for a lock. Other requests complete normally."""

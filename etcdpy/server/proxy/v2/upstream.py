@@ -130,11 +130,7 @@ class UpstreamConnection(asyncio.Protocol):
         """Wait for the response head and return it. Raises: UpstreamError."""
         assert self._head is not None
         self._restart_read_timer()
-        head = await asyncio.shield(self._head)
-        if head.status == 503 and head.find(b"content-length") == b"1":  # see `server.not_ready`
-            self.close()
-            raise UpstreamError("it is not ready", is_sent=False)
-        return head
+        return await asyncio.shield(self._head)
 
     def deliver_to(self, sink: BodySink) -> None:
         """Stream the whole response body to `sink`, starting with the part already buffered."""

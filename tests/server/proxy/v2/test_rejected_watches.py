@@ -18,10 +18,11 @@ def members_of(count, connections=()):
     return Members(director, Mock(connect=AsyncMock(side_effect=connections)), ProxyStats(), 60.0)
 
 
-def test_a_shared_watch_moves_on_from_a_member_that_responds_with_500():
+@pytest.mark.parametrize("error", [500, 503])
+def test_a_shared_watch_moves_on_from_a_member_that_cannot_serve(error):
     rejecting, accepting = (
         Mock(send=AsyncMock(), head=AsyncMock(return_value=Mock(status=status, find={}.get)))
-        for status in (500, 200)
+        for status in (error, 200)
     )
     members = members_of(2, [rejecting, accepting])
     watch = asyncio.run(asyncio.wait_for(open_watch(members, Mock()), 5))
