@@ -29,10 +29,12 @@ HELPERS = (path.parent for path in TESTS.glob("*/__init__.py"))
 pytest.register_assert_rewrite(*(f"tests.{helpers.name}" for helpers in HELPERS))
 
 # Imported only now, so that their asserts are rewritten.
-from tests.harness import cheap_hashes, requirements  # noqa: E402
+from tests.harness import cheap_hashes, commands, requirements  # noqa: E402
 from tests.harness.originals import preferring  # noqa: E402
 from tests.harness.templates import is_template  # noqa: E402
 from tests.server.console.browser import is_shared_browser  # noqa: E402
+
+pytest_plugins = ("tests.tiers.plugin",)
 
 # Hypothesis's defaults fail a test on a busy machine, and draw new examples in each run.
 _UNTIMED = settings(deadline=None, suppress_health_check=[HealthCheck.too_slow], print_blob=True)
@@ -74,6 +76,12 @@ def pytest_configure(config: pytest.Config) -> None:
     # Under nohup, the programs that tests start would inherit the ignored signal, but no handler.
     if signal.getsignal(signal.SIGHUP) is signal.SIG_IGN:
         signal.signal(signal.SIGHUP, lambda *_: None)
+
+
+@pytest.fixture(scope="session", autouse=True)
+def command_templates() -> Iterator[None]:
+    with commands.serving():
+        yield
 
 
 @pytest.fixture(scope="module", autouse=True)

@@ -50,7 +50,6 @@ def run(statements: str) -> subprocess.CompletedProcess[str]:
     )
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("start", "expected"),
     [

@@ -23,7 +23,6 @@ def test_each_case_succeeds_on_each_server(case: Case, tmp_path: Path) -> None:
     assert [one.server for one in samples] == [one.name for one in contenders] * 2
 
 
-@pytest.mark.slow
 def test_a_response_that_is_no_success_ends_the_load(tmp_path: Path) -> None:
     """The member lacks the lease and the keys.  Only the first response has an error status."""
     with Member(Kind.ETCDPY, tmp_path) as member:

@@ -52,7 +52,6 @@ def seconds_of(deployment: Deployment, case: Case) -> float:
     return run.seconds
 
 
-@pytest.mark.slow
 def test_the_clients_of_a_congested_link_share_its_rate(deployment: Deployment) -> None:
     case = replace(PUTS, link="congested", bytes_per_s=1_250_000, queue_ms=200)
     assert seconds_of(deployment, case) >= 0.8
@@ -70,7 +69,6 @@ def test_a_stop_is_not_counted_in_the_time(deployment: Deployment) -> None:
     assert 0 < seconds <= time.monotonic() - began_s - 1
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("beside", ["crowd upload", "crowd download"])
 def test_near_clients_run_beside_a_crowd(deployment: Deployment, beside: str) -> None:
     seconds_of(

@@ -20,7 +20,6 @@ from tests.harness.process import kinds_present
 needs_wrk = pytest.mark.skipif(shutil.which("wrk") is None, reason="needs wrk")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("size", [1, 3])
 @pytest.mark.parametrize("kind", kinds_present())
 def test_the_members_share_a_session_with_the_busy_programs(kind, size, tmp_path):

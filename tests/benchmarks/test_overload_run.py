@@ -8,8 +8,6 @@ from benchmarks.overload import clusters, runner
 from benchmarks.plan import parse
 from tests.harness import go
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.mark.skipif(not go.has_client(), reason=go.MISSING)
 def test_a_storm_reports_its_figures(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

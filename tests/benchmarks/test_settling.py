@@ -29,7 +29,6 @@ def test_a_snapshot_is_in_progress_between_its_start_and_end_lines(
     assert is_taking_one(log) is expected
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("kind", list(Kind))
 def test_both_servers_log_their_snapshots(kind: Kind, tmp_path: Path) -> None:
     with Member(kind, tmp_path, "--snapshot-count", "10").start() as member:

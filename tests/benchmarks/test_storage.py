@@ -22,7 +22,6 @@ def test_storage_cases_replace_the_usual_parts() -> None:
     assert plan.storage == tuple(STORAGE_CASES) == tuple(runner.CASES)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("case", "unit"),
     [

@@ -1,7 +1,6 @@
 """A v2 value that is not UTF-8 survives each command that copies it, or the command names it."""
 
 import subprocess
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -12,6 +11,7 @@ from tests.cli.etcdctl.backups import save
 from tests.cli.etcdctl.cluster import LEAVES_SOCKETS, Etcdctl
 from tests.cli.etcdctl.v2.our_etcdctl import PATIENT, OurCtl
 from tests.cli.importing.follow.running import run_import
+from tests.harness import commands
 from tests.harness.process import Kind, Member, wait_until
 from tests.harness.releases import WITHOUT_RAW, unpack_release
 from tests.server.backup.shipping.helpers import QUICK
@@ -84,7 +84,6 @@ def test_copy_v2(source: Member) -> None:
         assert client.get("/copied/key").value == ALL_BYTES * 300
 
 
-@pytest.mark.slow
 def test_a_snapshot_and_a_live_migration(source: Member, target: Member, tmp_path: Path) -> None:
     put(source, "/saved/key", ALL_BYTES)
     restore_offline(target, save(Etcdctl(source), tmp_path))
@@ -94,7 +93,6 @@ def test_a_snapshot_and_a_live_migration(source: Member, target: Member, tmp_pat
         assert get(migrated.start(), "/saved/key") == ALL_BYTES
 
 
-@pytest.mark.slow
 def test_a_value_that_is_too_large_for_a_form(target: Member, tmp_path: Path) -> None:
     put(target.start(), "/large", LARGE)
     text, file = v2(target, "export", "/large"), save(Etcdctl(target), tmp_path)
@@ -104,7 +102,6 @@ def test_a_value_that_is_too_large_for_a_form(target: Member, tmp_path: Path) ->
         assert get(target, "/large") == LARGE
 
 
-@pytest.mark.slow
 def test_a_backup_and_an_undo(tmp_path: Path) -> None:
     backup = tmp_path / "backup"
     with Member(Kind.ETCDPY, tmp_path / "member", f"--backup-url={backup}") as member:
@@ -127,12 +124,11 @@ def test_a_backup_and_an_undo(tmp_path: Path) -> None:
         own = f"--data-dir={restored.data_dir}", f"--name={restored.name}", f"--to-index={good}"
         own += (f"--initial-cluster={restored.initial_cluster}",)
         own += (f"--initial-advertise-peer-urls={restored.peer_url}",)
-        command = [sys.executable, "-m", "etcdpy", "restore", str(backup), *own]
+        command = [*commands.ETCDPY, "restore", str(backup), *own]
         subprocess.run(command, env=restored.environment(), check=True, timeout=120)
         assert get(restored.start(), "/key") == ALL_BYTES
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("kind", [Kind.ETCDPY, Kind.ETCD])
 def test_without_the_raw_path_the_key_is_named(kind: Kind, source: Member, tmp_path: Path) -> None:
     put(source, "/old/key", ALL_BYTES)

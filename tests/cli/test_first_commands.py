@@ -6,7 +6,6 @@ import re
 import select
 import socket
 import subprocess
-import sys
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -20,6 +19,7 @@ from etcdpy import Client
 from etcdpy.server.settings.sources import VALUE_TYPES
 from tests.cli.etcdctl.terminal import run_on_terminal
 from tests.conformance import corrections
+from tests.harness import commands
 from tests.harness.cluster import STEADY, Cluster
 from tests.harness.healing import QUICK, wait_for_reason
 from tests.harness.ports import free_port
@@ -141,7 +141,6 @@ def test_the_first_screen_of_the_help_has_the_commands_and_ten_flags(tmp_path: P
     assert {"play", "import", "recover", "verify"} <= set(screen.split())
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("command", ["play", "snapshot restore", "backup log", "gateway start"])
 def test_help_takes_a_command(tmp_path: Path, command: str) -> None:
     code, lines = run_to_end(Kind.ETCDPY, tmp_path, "help", *command.split())
@@ -172,7 +171,6 @@ MISTAKES = {
 }
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("words", MISTAKES)
 def test_a_mistake_gets_a_few_lines_with_its_remedy(tmp_path: Path, words: str) -> None:
     code, lines = run_to_end(Kind.ETCDPY, tmp_path, *words.split())
@@ -200,7 +198,6 @@ def test_a_wrong_initial_cluster_gets_its_remedy(tmp_path: Path, cluster: str, r
         assert remedy in one.log_text().splitlines()[-1]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["client", "peer"])
 def test_a_port_in_use_is_reported_once_with_its_flag(tmp_path: Path, kind: str) -> None:
     one = Member(Kind.ETCDPY, tmp_path)
@@ -222,7 +219,6 @@ def test_a_second_member_on_one_directory_says_at_once_what_it_waits_for(member,
 # A member without a quorum
 
 
-@pytest.mark.slow
 def test_the_first_of_three_members_says_why_it_does_not_respond(tmp_path: Path) -> None:
     with Cluster(Kind.ETCDPY, tmp_path, 3, *STEADY) as cluster, ThreadPoolExecutor() as pool:
         first, *others = cluster.all
@@ -245,7 +241,6 @@ def test_the_first_of_three_members_says_why_it_does_not_respond(tmp_path: Path)
         first.wait_for_log("start or reconnect")
 
 
-@pytest.mark.slow
 def test_a_request_waits_out_a_normal_start(tmp_path: Path) -> None:
     with Member(Kind.ETCDPY, tmp_path) as one:
         # It listens for former peers for longer than the request timeout.
@@ -271,7 +266,6 @@ def is_undecided(member: Member) -> bool:
     return "waits to join" in log
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("has_data", [False, True])
 def test_the_examples_cluster_starts(tmp_path: Path, has_data: bool) -> None:
     block = EXAMPLE.partition("# --- A cluster of three")[2].partition("\n#\n# name:")[2]
@@ -377,7 +371,7 @@ def test_an_unknown_variable_gets_its_remedy(tmp_path: Path, name: str, remedy: 
 
 def etcdctl(member: Member, api: str, *words: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run(
-        [sys.executable, "-m", "etcdpy.cli.etcdctl", f"--endpoints={member.client_url}", *words],
+        [*commands.ETCDCTL, f"--endpoints={member.client_url}", *words],
         env=member.environment() | {"ETCDCTL_API": api},
         capture_output=True,
         text=True,
@@ -392,7 +386,6 @@ def v2_on_terminal(member: Member, *words: str) -> tuple[int, list[str]]:
     return code, text.splitlines()
 
 
-@pytest.mark.slow
 def test_a_v2_read_points_to_a_key_in_v3(tmp_path: Path) -> None:
     with Member(Kind.ETCDPY, tmp_path) as one:
         assert v2_on_terminal(one.start(), "ls") == (0, [])

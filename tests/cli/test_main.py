@@ -311,7 +311,6 @@ def test_the_default_host_is_an_address_or_none() -> None:
     assert host is None or re.fullmatch(r"\d+\.\d+\.\d+\.\d+", host)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("flag", "redirection"),
     [("--version", ">&-"), ("--version", "2>&-"), ("--help", "<&- >&- 2>&-")],

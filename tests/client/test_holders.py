@@ -31,7 +31,6 @@ def test_a_leader_whose_key_is_deleted_steps_down(client, prefix):
     assert lost.empty()
 
 
-@pytest.mark.slow
 def test_each_of_many_holders_learns_of_its_own_loss_despite_a_compaction(client, prefix):
     locks = [client.lock(f"{prefix}{number}", ttl=600) for number in range(4)]
     for lock in locks[:3]:

@@ -22,7 +22,6 @@ from tests.harness.certificates import Authority
 from tests.harness.green_threads import GREEN
 from tests.harness.process import wait_until
 
-pytestmark = pytest.mark.slow
 FAKES = {
     "freezegun": lambda: freeze_time("2001-01-01", real_asyncio=True),
     "time-machine": lambda: time_machine.travel("2001-01-01", tick=False),

@@ -17,7 +17,6 @@ __all__ = ["files", "mutual", "secure"]
 WAIT_S = 30
 
 
-@pytest.mark.slow
 def test_a_client_with_a_certificate_and_a_password_is_served(secure, connect, files, mutual):
     address = secure.client_url.removeprefix("https://")
     for endpoint, tls in ((secure.client_url, mutual), (address, {"ssl_context": files.context()})):

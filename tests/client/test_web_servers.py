@@ -129,7 +129,6 @@ done.wait()
     assert run(program) == ["0 True"]
 
 
-@pytest.mark.slow
 def test_a_child_keeps_the_contents_and_warns_during_an_outage(run, tmp_path):
     program = """
 import logging
@@ -159,7 +158,6 @@ in_child(work)
     assert (contents, last) == (f"{child} b'old' True", f"{child} current")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("run", ["os"], indirect=True)  # the parent's retries compete for the GIL
 def test_a_child_does_not_wait_for_a_view_that_was_stale_at_the_fork(run, tmp_path):
     program = """

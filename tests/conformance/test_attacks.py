@@ -20,7 +20,7 @@ from tests.harness.raw_http import FORM_HEAD, connect, exchange, request
 from tests.harness.reference import Trait, lacks
 
 pytest_plugins = ("tests.harness.plugin",)
-pytestmark = [pytest.mark.slow, pytest.mark.live]
+pytestmark = pytest.mark.live
 
 DEADLINE_S = 20.0
 

@@ -36,7 +36,6 @@ def worlds(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
 
 
 # Each seed makes 145 requests. Only a few have a password, which takes etcd 60 ms to check.
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "seed", [0, *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(1, 3))]
 )
@@ -272,7 +271,6 @@ WHILE_OFF = {
 }
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("case", WHILE_OFF)
 def test_responses_and_counters_match_etcd_while_auth_is_off(pair: Pair, case: str) -> None:
     _compare(pair, WHILE_OFF[case])

@@ -39,7 +39,7 @@ from tests.harness.process import Kind, wait_until
 from tests.harness.raw_http import request
 from tests.harness.reference import is_at_least
 
-pytestmark = [pytest.mark.slow, pytest.mark.live]
+pytestmark = pytest.mark.live
 
 KEY = "/v2/keys/x"
 VALUE = {"value": "1"}

@@ -21,7 +21,6 @@ pytestmark = [
 ]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("seed", "steps"),
     [(1, 120), *(pytest.param(seed, 300, marks=pytest.mark.soak) for seed in (1, 2))],

@@ -71,7 +71,6 @@ def command(kind: Kind) -> list[str]:
     return [word for word in kind.command() if word != "--enable-v2"] + ["gateway"]
 
 
-@pytest.mark.slow
 def test_invalid_flags_get_etcds_error_messages() -> None:
     with ThreadPoolExecutor(2) as pool:
         theirs = list(
@@ -178,7 +177,6 @@ def read_through(gateway: Gateway, member: Member) -> int:
     return through.request("GET", "/v2/keys/").status
 
 
-@pytest.mark.slow
 def test_an_endpoint_is_deactivated_while_down_and_then_reactivated(tmp_path: Path) -> None:
     with Member(Kind.ETCDPY, tmp_path / "m") as member:
         member.start()
@@ -216,7 +214,6 @@ def names(tmp_path: Path) -> Iterator[NameServer]:
         yield server
 
 
-@pytest.mark.slow
 def test_srv_records_select_endpoints_by_priority(tmp_path: Path, names: NameServer) -> None:
     with Member(Kind.ETCD, tmp_path / "m") as member:
         member.start()
@@ -236,7 +233,6 @@ def is_serving(member: Member) -> bool:
     return "ready to serve" in member.log_text()
 
 
-@pytest.mark.slow
 def test_only_verified_srv_endpoints_are_used(tmp_path: Path, names: NameServer) -> None:
     """etcdpy requires a certificate for the domain, whereas etcd only needs to connect."""
     authority = Authority(tmp_path)

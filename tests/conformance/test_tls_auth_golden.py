@@ -58,7 +58,6 @@ def play(member: AuthMember, scenario: str) -> None:
         shifting.clear(member, steps)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("scenario", cases(QUICK[::2]))
 def test_scenario_with_tls_and_auth(scenario: str, member: Member) -> None:
     assert isinstance(member, AuthMember)

@@ -182,7 +182,6 @@ def startup_error(kind: Kind, options: list[str], directory: Path) -> tuple[int,
     return code, re.sub(r":\d{4,5}\b", ":PORT", output.rpartition(" | ")[2])
 
 
-@pytest.mark.slow
 def test_invalid_tls_settings_get_etcds_startup_errors(pairs: Pairs, tmp_path: Path) -> None:
     (tmp_path / "x").write_text("no certificate")
     differing = {}

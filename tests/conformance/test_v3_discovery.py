@@ -25,8 +25,6 @@ from tests.harness.ports import free_port
 from tests.harness.process import Kind, Member
 from tests.harness.secure import SecureMember
 
-pytestmark = pytest.mark.slow
-
 pytest_plugins = ("tests.harness.plugin",)
 
 OWN = "a=http://127.0.0.1:1"

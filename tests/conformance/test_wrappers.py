@@ -12,6 +12,7 @@ import pytest
 from tests.cli.etcdctl.in_process import run
 from tests.conformance.v3.permission_matrix import Caller
 from tests.conformance.v3.player import Player
+from tests.harness import commands
 from tests.harness.cluster import Cluster, request_json
 from tests.harness.ports import free_port
 from tests.harness.process import Kind, Member, run_to_end, wait_until
@@ -42,7 +43,6 @@ def wait_for(member: Member, text: str) -> None:
     wait_until(lambda: text in member.log_path.read_text(), 30, f"{text} in {member.name}'s log")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.etcd_since("3.5")
 def test_the_log_shows_whether_a_member_belongs_to_its_cluster(kind: Kind, tmp_path: Path) -> None:
@@ -151,7 +151,7 @@ def test_a_restore_logs_the_members_that_it_adds(tmp_path: Path) -> None:
     file = str(tmp_path / "backup.db")
     with Member(Kind.ETCDPY, tmp_path) as member:
         save = ["--endpoints", member.start().client_url, "snapshot", "save", file]
-        subprocess.run([sys.executable, "-m", "etcdpy.cli.etcdctl", *save], check=True)
+        subprocess.run([*commands.ETCDCTL, *save], check=True)
     # The IDs are those of etcdutl 3.5.30.
     args = [
         "snapshot",

@@ -11,7 +11,6 @@ from tests.deploy.chart import needs_helm, pod_of, render, run_helm
 from tests.style.blocks import get_block
 from tools.generate_manifest import ALERTS, CHART, CHART_ALERTS, MANIFEST, render_manifest
 
-pytestmark = pytest.mark.slow
 TLS = {"secureTransport": True, "existingSecret": "certificates"}
 EVERYTHING = {
     "auth": {"client": TLS | {"enableAuthentication": True}, "peer": TLS},

@@ -15,8 +15,6 @@ import etcdpy
 from tests.harness.certificates import Authority
 from tools.generate_manifest import CHART
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture
 def hook(monkeypatch: pytest.MonkeyPatch) -> ModuleType:

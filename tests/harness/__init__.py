@@ -91,5 +91,8 @@ Running tests quickly and in isolation:
 - `child`: makes a process die with its parent.
 - `templates`: starts members by forking, to save their imports.
 - `template_process`: the process behind `templates`.
+- `commands`: `ETCDCTL` and `ETCDPY`, which run these commands by forking too.
+- `command_launcher`: the process that stands in for such a command.
+- `command_template`: the process that forks it.
 - `cheap_hashes`: makes password hashes fast.
 """

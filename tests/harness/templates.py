@@ -17,6 +17,7 @@ from collections.abc import Mapping, Sequence
 from functools import cache
 from itertools import cycle
 from pathlib import Path
+from typing import Any
 
 from tests.harness import cheap_hashes
 
@@ -113,15 +114,17 @@ def _start(environment: Mapping[str, str]) -> socket.socket:
     ours, its = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     ours.settimeout(START_DEADLINE_S)
     with its:
-        process = subprocess.Popen(
-            [sys.executable, "-P", _PROGRAM, str(os.getpid()), str(its.fileno())],
-            env=environment,
-            stdin=subprocess.DEVNULL,
-            stdout=subprocess.DEVNULL,
-            pass_fds=[its.fileno()],
-            start_new_session=True,
-        )
+        arguments = [_PROGRAM, str(os.getpid()), str(its.fileno())]
+        process = spawn(arguments, env=environment, pass_fds=[its.fileno()])
     process.returncode = 0  # it is never waited for
-    _ids.add(process.pid)
     atexit.register(ours.close)
     return ours
+
+
+def spawn(arguments: Sequence[str | Path], **options: Any) -> subprocess.Popen:
+    """Start Python for a template of any kind, with these options of `subprocess.Popen`."""
+    defaults = {"stdin": subprocess.DEVNULL, "stdout": subprocess.DEVNULL}
+    command = [sys.executable, "-P", *arguments]
+    process = subprocess.Popen(command, start_new_session=True, **defaults | options)
+    _ids.add(process.pid)
+    return process

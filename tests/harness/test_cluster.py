@@ -31,7 +31,6 @@ def test_a_killed_leader_is_replaced_and_rejoins(cluster: Cluster) -> None:
     assert former.request("GET", "/v2/keys/a").json()["node"]["value"] == "1"
 
 
-@pytest.mark.slow
 def test_a_member_joins_and_the_leader_leaves(cluster: Cluster) -> None:
     joining = cluster.add()
     joining.launch()

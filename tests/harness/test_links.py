@@ -40,7 +40,6 @@ def shows(member: ClusterMember, value: str) -> bool:
     return response is not None and response.json().get("node", {}).get("value") == value
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("how", list(Cut))
 def test_an_isolated_leader_is_replaced_and_catches_up(cluster: Cluster, how: Cut) -> None:
     assert cluster.links is not None

@@ -46,7 +46,6 @@ def is_alive(pid: int) -> bool:
     return status.rpartition(")")[2].split()[0] != "Z"
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("what", STARTERS)
 def test_a_server_dies_with_a_killed_test_run(tmp_path: Path, what: str) -> None:
     program = f"{HEAD}{STARTERS[what]}{FOOT}"

@@ -299,7 +299,6 @@ def test_binary_keys_and_values_are_kept(server: ServerThread) -> None:
     assert b'"value":"\\u0000\\ufffd\\ufffd"' in shown.body
 
 
-@pytest.mark.slow
 def test_a_path_of_10000_levels_is_written_listed_and_removed(server: ServerThread) -> None:
     top = b"/v2/keys/deep"
     path = top + b"/a" * 10_000

@@ -19,7 +19,6 @@ from tests.harness.process import Kind, wait_until
 from tests.harness.releases import PREVIOUS, PREVIOUS_LEVEL, unpack_release
 from tests.integration.campaign import FAST
 
-pytestmark = pytest.mark.slow
 DEADLINE_S = 30.0
 OPTIONS = (*FAST, "--strict-reconfig-check=false")
 KEYS = [f"/key/{number:02}" for number in range(20)]

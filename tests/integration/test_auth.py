@@ -12,7 +12,6 @@ from tests.harness.client import Connection, HttpResponse
 from tests.harness.cluster import Cluster, ClusterMember
 from tests.harness.process import Kind, wait_until
 
-pytestmark = pytest.mark.slow
 DEADLINE_S = 20.0
 # So that a restart begins with a snapshot.
 OPTIONS = ("--snapshot-count", "20")

@@ -46,7 +46,6 @@ def count_cycles(member: PreludeMember) -> int:
     return int(member.request("GET", "/live").body)
 
 
-@pytest.mark.slow
 @pytest.mark.interpreted
 @pytest.mark.skipif(not os.path.exists("/proc/self/stat"), reason="needs the resident size")
 @pytest.mark.parametrize("age", ["gc.collect(1)", "freeze_existing_objects()"])
@@ -111,7 +110,6 @@ def list_pauses_after(member: PreludeMember, *paths: str) -> list[float]:
     return look()["pauses_s"]
 
 
-@pytest.mark.slow
 @pytest.mark.interpreted
 @pytest.mark.skipif(not os.path.exists("/proc/self/stat"), reason="needs the resident size")
 def test_what_start_up_has_frozen_causes_no_full_collection(tmp_path) -> None:
@@ -122,7 +120,6 @@ def test_what_start_up_has_frozen_causes_no_full_collection(tmp_path) -> None:
         assert len(list_pauses_after(member, "/freeze", "/grow")) == 1
 
 
-@pytest.mark.slow
 @pytest.mark.interpreted
 @pytest.mark.skipif(not os.path.exists("/proc/self/stat"), reason="needs the resident size")
 def test_v3_keys_add_little_to_the_expected_pause(tmp_path) -> None:
@@ -169,7 +166,6 @@ REPAIRING = """
 """
 
 
-@pytest.mark.slow
 @pytest.mark.interpreted
 def test_a_repaired_member_frees_its_former_state(tmp_path) -> None:
     with PreludeMember(Kind.ETCDPY, tmp_path, "--auto-repair") as member:

@@ -87,7 +87,6 @@ def tiny_disk(tmp_path: Path) -> Iterator[Path]:
     subprocess.run(["umount", "--lazy", str(place)], check=True)
 
 
-@pytest.mark.slow
 def test_a_disk_smaller_than_the_reserve_rejects_writes_until_it_grows(
     launch_etcdpy: Launcher, tiny_disk: Path
 ) -> None:
@@ -131,7 +130,6 @@ def written(path: Path) -> bytes:
     return path.read_bytes().rstrip(b"\0")
 
 
-@pytest.mark.slow
 def test_a_damaged_byte_prevents_startup_with_file_and_offset(stopped: tuple[Member, Tree]) -> None:
     """No snapshot covers this log, and a header survives only one flipped bit."""
     member, tree = stopped
@@ -148,7 +146,6 @@ def test_a_damaged_byte_prevents_startup_with_file_and_offset(stopped: tuple[Mem
     assert read_tree(member.start().client_url) == Tree(tree.index + 1, tree.files)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("cut_bytes", "has_zeros"),
     [(1, True), pytest.param(20, True, marks=pytest.mark.soak), (60, False)],

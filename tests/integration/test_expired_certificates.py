@@ -3,7 +3,6 @@
 import re
 from pathlib import Path
 
-import pytest
 from cryptography import x509
 
 from etcdpy.base.manual import MANUAL
@@ -12,7 +11,6 @@ from tests.harness.certificates import Authority, Pair, client_context
 from tests.harness.process import READY_DEADLINE_S, Kind, wait_until
 from tests.harness.secure import Files, SecureCluster, SecureMember, wait_for_condition
 
-pytestmark = pytest.mark.slow
 RUNBOOK = f"see {MANUAL}/runbooks/certificates.md"
 GAUGE = re.compile(r'^etcdpy_certificate_expiry_timestamp_seconds\{file="(.*)"\} (.*)$', re.M)
 

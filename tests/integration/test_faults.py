@@ -32,7 +32,6 @@ from tests.integration.round_ending import Sizes
 from tests.integration.sessions import Target
 from tests.sizes.writes import Reach
 
-pytestmark = pytest.mark.slow
 HOLD_S = 0.8
 #: Longer pauses than in the campaign, because the clients use more CPU time than the faults.
 SHORT_PAUSE_S = 0.15

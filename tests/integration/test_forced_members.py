@@ -9,7 +9,6 @@ from tests.harness.cluster import Cluster
 from tests.harness.healing import DEADLINE_S, NO_LINGER, TIMERS
 from tests.harness.process import Kind, Member
 
-pytestmark = pytest.mark.slow
 FORCE = "--force-new-cluster"
 WARNING = "remove --force-new-cluster (ETCD_FORCE_NEW_CLUSTER)"
 

@@ -159,7 +159,6 @@ CASES: dict[str, Case] = {
 }
 
 
-@pytest.mark.slow
 def test_an_invalid_peer_message_closes_only_its_stream(steady: Cluster) -> None:
     leader = steady.leader()
     leader.request("PUT", "/v2/keys/before", {"value": "kept"})
@@ -173,7 +172,6 @@ def test_an_invalid_peer_message_closes_only_its_stream(steady: Cluster) -> None
     check_all_live(steady)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "seed", [*SEEDS, *(pytest.param(seed, marks=pytest.mark.soak) for seed in SOAK_SEEDS)]
 )
@@ -213,7 +211,6 @@ def snapshot_of(guest: Guest, term: int, rows: Sequence[Any]) -> bytes:
     return body
 
 
-@pytest.mark.slow
 def test_invalid_snapshots_from_a_guest_peer_are_rejected(steady: Cluster) -> None:
     follower = steady.followers()[0]
     follower.request("PUT", "/v2/keys/before", {"value": "kept"})

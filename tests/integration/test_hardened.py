@@ -39,7 +39,6 @@ def skip_unless_confinable() -> None:
         pytest.skip("a test can forbid nothing here")
 
 
-@pytest.mark.slow
 def test_a_member_works_under_the_hardening_of_the_documented_unit(tmp_path: Path) -> None:
     unit = (ROOT / "deploy/etcdpy.service").read_text()
     assert re.findall("^SystemCallFilter=(.*)$", unit, re.MULTILINE) == FILTER

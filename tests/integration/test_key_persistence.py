@@ -2,8 +2,6 @@
 
 from pathlib import Path
 
-import pytest
-
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.conformance.v3.player import Player, start
 from tests.harness.cluster import Cluster
@@ -61,7 +59,6 @@ def test_a_killed_member_has_its_keys(tmp_path: Path) -> None:
         assert index_of(member) == before + COUNT // 10 + 1  # the member has published its URLs
 
 
-@pytest.mark.slow
 def test_a_lagging_member_gets_the_keys_in_a_snapshot(tmp_path: Path) -> None:
     with Cluster(Kind.ETCDPY, tmp_path, 3, *FREQUENT_SNAPSHOTS, steady=True) as cluster:
         leader = start(cluster).leader()

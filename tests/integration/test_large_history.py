@@ -3,14 +3,10 @@
 from pathlib import Path
 from typing import Any
 
-import pytest
-
 from tests.conformance.v3.player import Player, messages_of, path_of
 from tests.harness.optional_names import WITHOUT_OPTIONAL
 from tests.harness.prelude import PreludeMember
 from tests.harness.process import Kind, Member
-
-pytestmark = pytest.mark.slow
 
 LARGE_COUNT, LARGE_BYTES = 24, 1 << 20
 #: The newest revisions always stay in memory, so the large ones must be older than these.

@@ -21,7 +21,6 @@ def remove_with_v3(through, member):
         client.members.remove(int(member.id, 16))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("first", "second"),
     [

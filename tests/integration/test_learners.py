@@ -4,7 +4,6 @@ Source: spec/v3/cluster-maintenance.md section 1.
 """
 
 import subprocess
-import sys
 from pathlib import Path
 
 import grpc
@@ -12,6 +11,7 @@ import pytest
 
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.conformance.v3.player import Player, start
+from tests.harness import commands
 from tests.harness.cluster import Cluster
 from tests.harness.learners import add_learner, promote
 from tests.harness.process import Kind, wait_until
@@ -28,11 +28,10 @@ def read(player: Player, *, is_local: bool) -> bytes:
 
 
 def watch_error(url: str) -> str:
-    command = [sys.executable, "-m", "etcdpy.cli.etcdctl", f"--endpoints={url}", "watch", "a"]
+    command = [*commands.ETCDCTL, f"--endpoints={url}", "watch", "a"]
     return subprocess.run(command, capture_output=True, text=True, timeout=60, check=False).stderr
 
 
-@pytest.mark.slow
 def test_a_learner_serves_serializable_reads_and_is_promoted_through_a_follower(
     tmp_path: Path,
 ) -> None:

@@ -13,7 +13,6 @@ from tests.conformance.v3.streams import Stream
 from tests.harness.cluster import Cluster
 from tests.harness.process import Kind, Member
 
-pytestmark = pytest.mark.slow
 TTL_S = 3
 READY = "ready to serve client requests"
 

@@ -1,7 +1,6 @@
 """Real clients leave a member that cannot serve, and real commands say what is wrong with it."""
 
 import subprocess
-import sys
 import time
 from contextlib import ExitStack
 from pathlib import Path
@@ -9,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from etcdpy import Client
-from tests.harness import go
+from tests.harness import commands, go
 from tests.harness.cluster import Cluster, request_json
 from tests.harness.healing import (
     DEADLINE_S,
@@ -26,13 +25,11 @@ from tests.harness.releases import PREVIOUS, unpack_release
 from tests.integration.storage.full_disks import await_reserve
 from tests.server.proxy.v2.serving import ProxyThread, url_of
 
-pytestmark = pytest.mark.slow
-
 CLIENT_COUNT, TTL_S = 24, 10
 
 
 def etcdctl(member: Member, *words: str) -> tuple[int, str]:
-    command = [sys.executable, "-m", "etcdpy.cli.etcdctl", f"--endpoints={member.client_url}"]
+    command = [*commands.ETCDCTL, f"--endpoints={member.client_url}"]
     done = subprocess.run([*command, *words], capture_output=True, text=True, check=False)
     return done.returncode, done.stdout + done.stderr
 

@@ -165,7 +165,6 @@ def test_only_the_owner_can_access_the_data_dir(launch: Launcher) -> None:
     assert member.data_dir.stat().st_mode & 0o777 == 0o700
 
 
-@pytest.mark.slow
 @pytest.mark.live
 def test_the_data_of_a_real_etcd_is_recognised_and_left_alone(launch_etcdpy: Launcher) -> None:
     reference = launch_etcdpy(kind=Kind.ETCD).start()

@@ -30,8 +30,6 @@ from tests.integration.upgrades import (
 )
 from tests.mvcc.session import Session
 
-pytestmark = pytest.mark.slow
-
 POSTPONED = ("--max-feature-level", "4")
 LENIENT = "--strict-reconfig-check=false"
 RAISED = f"raised the level of the cluster from 4 to {LATEST}"

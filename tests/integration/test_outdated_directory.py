@@ -3,12 +3,9 @@
 import shutil
 from pathlib import Path
 
-import pytest
-
 from tests.harness.cluster import Cluster
 from tests.harness.process import Kind, Member
 
-pytestmark = pytest.mark.slow
 WRITES = 50
 REASON = (
     "is past the log's end",

@@ -136,7 +136,6 @@ def attack_as_unknown_peer(member: Member, cluster_id: int, member_id: int) -> N
         assert is_closed(sock)
 
 
-@pytest.mark.slow
 def test_garbage_unknown_peers_and_half_open_connections_are_harmless(cluster: Cluster) -> None:
     source = random.Random(4)
     leader = cluster.leader()
@@ -176,7 +175,6 @@ def check_lines(lines: list[str]) -> None:
     assert not any("Traceback" in line for line in lines)
 
 
-@pytest.mark.slow
 @pytest.mark.live
 def test_a_real_etcd_in_a_members_place_does_not_disturb_the_cluster(
     cluster: Cluster, tmp_path: Path

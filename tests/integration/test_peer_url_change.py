@@ -20,7 +20,6 @@ def cluster(tmp_path: Path) -> Iterator[Cluster]:
         yield three.start()
 
 
-@pytest.mark.slow
 def test_a_follower_that_was_down_while_the_leader_moved_rejoins(cluster: Cluster) -> None:
     leader = cluster.leader()
     follower = cluster.followers()[0]
@@ -38,7 +37,6 @@ def test_a_follower_that_was_down_while_the_leader_moved_rejoins(cluster: Cluste
     assert leader.advertised_peer_url in listed[0].decode()
 
 
-@pytest.mark.slow
 def test_writes_in_flight_survive_every_move(cluster: Cluster) -> None:
     """The writes are forwarded to the leader while its address or the follower's changes."""
     follower = cluster.followers()[0]

@@ -105,12 +105,10 @@ def test_the_gateway_and_the_grpc_proxy_serve_only_declared_rpcs() -> None:
     assert to_gateway == [prefix.decode() for prefix in PREFIXES]
 
 
-@pytest.mark.slow
 def test_rpcs_need_what_is_declared(auth_setup: AuthSetup) -> None:
     assert not grpc_mismatches(auth_setup, auth_setup.member.client_url)
 
 
-@pytest.mark.slow
 def test_rpcs_need_the_same_through_the_grpc_proxy(auth_setup: AuthSetup, tmp_path) -> None:
     """The harness waits for the proxy's `/health`, which therefore has to work without a token."""
     served = [path for path in RPCS if path != RANGE_STREAM]
@@ -118,7 +116,6 @@ def test_rpcs_need_the_same_through_the_grpc_proxy(auth_setup: AuthSetup, tmp_pa
         assert not grpc_mismatches(auth_setup, proxy.start().client_url, served)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("prefix", ["/v3", pytest.param("/v3beta", marks=pytest.mark.soak)])
 def test_rpcs_need_the_same_through_the_json_gateway(auth_setup: AuthSetup, prefix: str) -> None:
     for name, target in METHODS.items():
@@ -133,7 +130,6 @@ def test_rpcs_need_the_same_through_the_json_gateway(auth_setup: AuthSetup, pref
         assert not auth_setup.mismatches([target.path], call), name
 
 
-@pytest.mark.slow
 def test_http_routes_need_what_is_declared(auth_setup: AuthSetup) -> None:
     found = []
     for port, method, path, needs in http_requests():

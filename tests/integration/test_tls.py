@@ -42,7 +42,6 @@ class Writer(threading.Thread):
         self.join()
 
 
-@pytest.mark.slow
 def test_certificates_and_authority_are_renewed_under_load_without_one_failed_request(
     tmp_path: Path,
 ) -> None:
@@ -72,7 +71,6 @@ def test_certificates_and_authority_are_renewed_under_load_without_one_failed_re
         cluster.wait_agreed("/end", "1")
 
 
-@pytest.mark.slow
 def test_members_generate_their_own_certificates(tmp_path: Path) -> None:
     options = ["--auto-tls", "--peer-auto-tls"]
     unverified = client_context(None)
@@ -81,7 +79,6 @@ def test_members_generate_their_own_certificates(tmp_path: Path) -> None:
         cluster.wait_agreed("/a", "1")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("scheme", ["unix", "unixs"])
 def test_members_connect_over_unix_sockets(tmp_path: Path, scheme: str) -> None:
     files = Files.make(tmp_path / "files")
@@ -106,7 +103,6 @@ def test_members_connect_over_unix_sockets(tmp_path: Path, scheme: str) -> None:
         assert {f"localhost:{n}" for n in (1, 2, 3)} <= {path.name for path in tmp_path.iterdir()}
 
 
-@pytest.mark.slow
 @pytest.mark.skipif(not Path("/proc/self/statm").exists(), reason="needs /proc")
 def test_an_idle_connection_keeps_little_memory_after_a_large_request(tmp_path: Path) -> None:
     def resident_bytes_after(connection_count: int) -> int:

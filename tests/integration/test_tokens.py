@@ -33,7 +33,6 @@ def log_in(player: Player) -> Metadata:
     return (("token", rpc.AuthenticateResponse.FromString(response).token),)
 
 
-@pytest.mark.slow
 def test_a_former_leader_whose_log_tail_was_replaced_accepts_new_tokens(tmp_path: Path) -> None:
     with Cluster(Kind.ETCDPY, tmp_path, 3, "--bcrypt-cost", "4") as cluster:
         former = start(cluster).leader()

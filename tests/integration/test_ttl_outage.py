@@ -4,8 +4,6 @@ import signal
 import time
 from urllib.parse import urlsplit
 
-import pytest
-
 from etcdpy.server.embedded.server import slot_of
 from etcdpy.testing import EtcdCluster
 from tests.harness.process import Kind, Member, wait_until
@@ -19,7 +17,6 @@ def has(member, key):
     return member.request("GET", f"/v2/keys/{key}").status == 200
 
 
-@pytest.mark.slow
 def test_a_renewed_key_outlasts_a_pause_and_then_ends(tmp_path):
     with (
         Member(Kind.ETCDPY, tmp_path / "default") as default,
@@ -51,7 +48,6 @@ def expired_after(member, index):
     return keys
 
 
-@pytest.mark.slow
 def test_a_clock_that_was_ahead_for_a_moment_extends_no_later_renewal():
     with EtcdCluster(1) as etcd:
         server = etcd.members[0]

@@ -18,7 +18,6 @@ from tests.mvcc.session import Session
 KEY_COUNT = 100
 
 
-@pytest.mark.slow
 def test_a_member_starts_only_with_all_restored_keys(tmp_path: Path) -> None:
     session, backup = Session(), tmp_path / "backup.db"
     for number in range(KEY_COUNT):

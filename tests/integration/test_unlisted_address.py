@@ -2,14 +2,10 @@
 
 import asyncio
 
-import pytest
-
 from etcdpy.http.tls.source_check import describe_own_mismatch
 from tests.harness.certificates import Authority
 from tests.harness.process import Kind
 from tests.harness.secure import Files, SecureMember, wait_for_condition
-
-pytestmark = pytest.mark.slow
 
 
 def make_pair(tmp_path, files: Files, dialing, *options):

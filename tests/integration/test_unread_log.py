@@ -62,7 +62,6 @@ def member(tmp_path: Path) -> Iterator[PipedMember]:
     os.close(one.log_reader)
 
 
-@pytest.mark.slow
 def test_an_unread_log_does_not_block_the_member(member: PipedMember) -> None:
     with member.connect(deadline_s=5.0) as connection:
         assert connection.request("GET", "/health").json() == {"health": "true", "reason": ""}
@@ -73,7 +72,6 @@ def test_an_unread_log_does_not_block_the_member(member: PipedMember) -> None:
     assert time.monotonic() - began_s < EXIT_DEADLINE_S / 2
 
 
-@pytest.mark.slow
 def test_the_log_reports_dropped_lines_and_continues_once_it_is_read(
     member: PipedMember,
 ) -> None:

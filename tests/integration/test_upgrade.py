@@ -3,8 +3,6 @@
 from functools import partial
 from pathlib import Path
 
-import pytest
-
 from etcdpy.base.levels import LATEST
 from tests.harness.process import ROOT, wait_until
 from tests.harness.releases import PREVIOUS, PREVIOUS_LEVEL, unpack_release
@@ -20,8 +18,6 @@ from tests.integration.upgrades import (
     restart_with,
     wait_for_logs,
 )
-
-pytestmark = pytest.mark.slow
 
 
 def test_a_rolling_upgrade_and_downgrade_under_load(tmp_path: Path) -> None:

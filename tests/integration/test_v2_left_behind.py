@@ -3,13 +3,13 @@
 import json
 import os
 import subprocess
-import sys
 import time
 from contextlib import ExitStack
 
 import etcd
 import pytest
 
+from tests.harness import commands
 from tests.harness.cluster import Cluster
 from tests.harness.healing import DEADLINE_S, make_leader
 from tests.harness.originals import find_original
@@ -18,7 +18,6 @@ from tests.harness.raw_http import Wire, WireError
 from tests.server.proxy.v2.serving import ProxyThread
 
 pytestmark = [
-    pytest.mark.slow,
     pytest.mark.filterwarnings("ignore::ResourceWarning"),
     pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning"),
 ]
@@ -113,7 +112,7 @@ def test_clients_take_a_new_watch_to_the_next_member(cluster):
 
     words = ["--no-sync", f"--endpoints={follower.client_url},{leader.client_url}"]
     words += ["watch", f"--after-index={index - 1}", "news"]
-    programs = [[sys.executable, "-m", "etcdpy.cli.etcdctl"]]
+    programs = [[*commands.ETCDCTL]]
     if original := find_original("etcdctl"):
         programs += [[original]] * 6  # Go's client begins at a random endpoint
     for program in programs:

@@ -69,7 +69,6 @@ def test_a_lock_can_be_renewed_at_a_full_quota(tmp_path, quota):
         assert {query: code_of(query) for query in codes} == codes
 
 
-@pytest.mark.slow
 def test_a_new_cluster_and_its_joiners_limit_v2_by_default(tmp_path):
     with Cluster(Kind.ETCDPY, tmp_path, 1, QUOTA) as cluster:
         (founder,) = cluster.members
@@ -99,7 +98,6 @@ def test_an_upgraded_cluster_and_its_joiners_stay_unlimited_and_warn(tmp_path, r
             member.wait_for_log(UNLIMITED)
 
 
-@pytest.mark.slow
 def test_snapshot_save_warns_of_an_older_server_and_the_restored_cluster_is_limited(tmp_path):
     backup = tmp_path / "backup.db"
     saved = f"Snapshot saved at {backup}\n"

@@ -14,7 +14,6 @@ from tests.harness.proxy import Proxy
 from tests.harness.releases import WITHOUT_RAW, unpack_release
 from tests.server.v2 import asking
 
-pytestmark = pytest.mark.slow
 OPTIONS = ("--snapshot-count=20", "--experimental-snapshot-catchup-entries=2")
 BINARY = {"Content-Type": "application/octet-stream"}
 VALUES = {

@@ -69,7 +69,6 @@ def files_of(member: ClusterMember) -> set[Path]:
     return set(member.data_dir.glob("member/versions/*.versions"))
 
 
-@pytest.mark.slow
 def test_reads_and_watches_continue_across_an_installation(cluster: Cluster) -> None:
     assert cluster.links is not None
     put(cluster.leader(), [2000] * 10)

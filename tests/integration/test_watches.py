@@ -107,7 +107,6 @@ def heal_by_snapshot(cluster: Cluster, follower: ClusterMember) -> None:
         raise ServerError(f"{error}\n{cluster.log_tail()}") from None
 
 
-@pytest.mark.slow
 def test_watches_survive_a_leader_change(cluster: Cluster) -> None:
     first = cluster.leader()
     follower, other = cluster.followers()
@@ -133,7 +132,6 @@ def test_watches_survive_a_leader_change(cluster: Cluster) -> None:
     assert indexes == sorted(set(indexes))
 
 
-@pytest.mark.slow
 def test_watches_receive_the_events_in_a_snapshots_history(cluster: Cluster) -> None:
     leader, follower = cut_off(cluster)
     stream = WatchReader(follower, "/w", "stream=true&recursive=true")
@@ -155,7 +153,6 @@ def test_watches_receive_the_events_in_a_snapshots_history(cluster: Cluster) -> 
     assert (silent.values, silent.is_cut) == (["heard"], False)
 
 
-@pytest.mark.slow
 def test_watches_are_cut_when_a_snapshots_history_begins_later(cluster: Cluster) -> None:
     leader, follower = cut_off(cluster)
     index = put(leader, "/w/0", "missed") - 1
@@ -180,7 +177,6 @@ def test_watches_are_cut_when_a_snapshots_history_begins_later(cluster: Cluster)
     assert follower.request("GET", "/v2/keys/w/0").json()["node"]["value"] == "missed"
 
 
-@pytest.mark.slow
 def test_a_follower_killed_while_it_receives_a_snapshot_comes_back(cluster: Cluster) -> None:
     assert cluster.links is not None
     leader, follower = cut_off(cluster)

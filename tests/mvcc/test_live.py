@@ -16,7 +16,7 @@ from tests.mvcc.random_requests import RandomRequests, avoid_etcd_crash
 from tests.mvcc.responses import plain
 from tests.mvcc.session import Session
 
-pytestmark = [pytest.mark.slow, pytest.mark.live]
+pytestmark = pytest.mark.live
 
 STEPS = 400 * int(os.environ.get("ETCDPY_SOAK_EXAMPLES", "1"))
 

@@ -7,8 +7,6 @@ import pytest
 
 from tests.mvcc.sized_histories import SEEDS, run
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.mark.parametrize("seed", range(SEEDS))
 def test_sizes_near_thresholds_survive_a_restart_and_a_backup(seed: int) -> None:

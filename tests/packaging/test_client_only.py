@@ -10,8 +10,6 @@ from tests.harness.plugin import kind
 from tests.harness.secure import Files, SecureMember
 from tests.harness.wheel import DEADLINE_S, install_alone, requirements_of, wheel
 
-pytestmark = pytest.mark.slow
-
 __all__ = ["kind", "wheel"]
 
 

@@ -25,7 +25,6 @@ from tests.harness.batching import parametrize_batched
 from tests.harness.compiled_modules import compiled_patterns
 from tests.style.files import ROOT, nodes_of, python_files
 
-pytestmark = pytest.mark.slow
 INT_AS_BOOL = re.compile(r"(\w+) = box\(int, \w+\)\s+\w+ = unbox\(bool, \1\)")
 CAN_COMPILE = shutil.which("cc") and Path(sysconfig.get_path("include"), "Python.h").exists()
 

@@ -35,8 +35,6 @@ from tests.server.console.requests import send
 from tests.style.blocks import get_block
 from tests.style.files import ROOT, python_files, statements_of
 
-pytestmark = pytest.mark.slow
-
 __all__ = ["wheel"]
 
 STATIC = ROOT / "etcdpy/server/console" / "static"

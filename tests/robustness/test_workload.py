@@ -16,7 +16,6 @@ from tests.robustness.checker import Timeline
 from tests.robustness.writes import Writes
 from tests.sizes.draws import Padding
 
-pytestmark = pytest.mark.slow
 NOTIFY = "--experimental-watch-progress-notify-interval=100ms"
 DEADLINE_S = 60.0
 TRAFFIC = Traffic(writes=partial(Writes, pad=Padding(0.1, 4096).apply))

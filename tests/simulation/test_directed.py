@@ -17,8 +17,6 @@ from tests.simulation.plan import Plan
 from tests.simulation.rollbacks import rolled_back_disks
 from tests.simulation.run import run
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.mark.parametrize("plan", DIRECTED, ids=lambda plan: plan.__name__)
 @pytest.mark.parametrize("seeds", [range(1), pytest.param(range(1, 10), marks=pytest.mark.soak)])

@@ -10,8 +10,6 @@ from tests.simulation.mutants.harness import MUTANTS, sabotaged
 from tests.simulation.plan import Act, Plan, draw_plan
 from tests.simulation.run import run
 
-pytestmark = pytest.mark.slow
-
 #: The engine events that a run counts, without their prefix.
 EVENTS = {
     "files removed",

@@ -19,7 +19,6 @@ from tests.simulation.linearizability import (
 )
 from tests.simulation.violation import Violation
 
-pytestmark = pytest.mark.slow
 KEY = b"/1/k"
 
 

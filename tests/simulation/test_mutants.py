@@ -24,7 +24,6 @@ from tests.simulation.mutants.hunt import (
 from tests.simulation.plan import SMALL_BLOCK_BYTES, SMALL_PADDING, draw_plan
 from tests.simulation.run import run
 
-pytestmark = pytest.mark.slow
 LARGE_ROW = "snapshot drops the first of its last rows if it fills a block"
 
 #: Mutants that the first seeds catch.

@@ -2,13 +2,10 @@
 
 from typing import Any
 
-import pytest
-
 from etcdpy.consensus.messages import Message, MessageKind
 from tests.simulation.network import LinkFaults, Network
 from tests.simulation.scheduler import MS, Scheduler
 
-pytestmark = pytest.mark.slow
 CALM = LinkFaults(delay_min=MS, delay_max=5 * MS)
 
 

@@ -1,10 +1,6 @@
 """Shrinking returns a list that still fails and has no removable element."""
 
-import pytest
-
 from tests.simulation.shrink import shrink
-
-pytestmark = pytest.mark.slow
 
 
 def test_only_the_culprits_are_left() -> None:

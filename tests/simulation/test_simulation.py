@@ -14,7 +14,6 @@ from tests.simulation.lost_disks import lost_disks
 from tests.simulation.plan import draw_plan, with_age
 from tests.simulation.run import run
 
-pytestmark = pytest.mark.slow
 QUICK_SEEDS = 6
 LOST_DISK_SEEDS = 8
 

@@ -6,8 +6,6 @@ from etcdpy.base.errors import FatalError
 from tests.simulation.mutants.harness import MUTANTS, sabotaged
 from tests.simulation.mutants.store import check_durable_end
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.mark.parametrize("name", [name for name in MUTANTS if name.startswith("durable end: ")])
 def test_a_mutant_of_the_durable_end_is_caught(name: str) -> None:

@@ -8,8 +8,6 @@ from tests.simulation.violation import Violation
 from tests.simulation.watching import Session
 from tests.tree import writes
 
-pytestmark = pytest.mark.slow
-
 
 def _session(path: bytes = b"/1/a", *, is_stream: bool = False) -> Session:
     return Session(1, path, is_recursive=True, is_stream=is_stream)

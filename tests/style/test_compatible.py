@@ -57,7 +57,6 @@ def release(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> str:
     return released
 
 
-@pytest.mark.slow
 def test_a_changed_result_fails_although_its_test_was_deleted(release, capsys):
     Path("etcdpy/removed.py").write_text("raise ImportError\n")
     assert main(["--against", release, "--allowed=allowed"]) == 1
@@ -68,19 +67,16 @@ def test_a_changed_result_fails_although_its_test_was_deleted(release, capsys):
     assert list(Path("build").iterdir()) == []
 
 
-@pytest.mark.slow
 def test_a_commit_is_tested_without_the_changes_in_the_working_tree(release):
     options = ["--against", release, "--candidate=HEAD", "--allowed=allowed"]
     assert main([*options, "tests/client/test_result.py"]) == 0
 
 
-@pytest.mark.slow
 def test_a_run_that_pytest_rejects_fails(release, capsys):
     assert main(["--against", release, "--allowed=allowed", "tests/absent"]) == 1
     assert "no tests ran\npytest did not finish" in capsys.readouterr().out
 
 
-@pytest.mark.slow
 def test_a_terminated_run_leaves_no_process_and_no_files(release, tmp_path):
     pid_path, temporary = tmp_path / "pid", tmp_path / "temporary"
     temporary.mkdir()

@@ -66,7 +66,6 @@ _HOSTS = re.compile(r"(?<=://)(?:[^/@\s]*@)?([\w.-]+)|\b(\d+(?:\.\d+){3})(?=:\d)
 _SLOW = {"bootstrap.md", "members.md", "tls.md"}
 
 pytestmark = [
-    pytest.mark.slow,
     pytest.mark.skipif(shutil.which("curl") is None, reason="curl is not on PATH"),
 ]
 

@@ -123,7 +123,6 @@ def hunt(*arguments):
     return {int(line): result for line, result in results}, output
 
 
-@pytest.mark.slow
 def test_each_changed_line_meets_the_tests_that_reach_it_in_a_copy(project):
     written_ns = (project / "etcdpy/near/sums.py").stat().st_mtime_ns
     results, output = hunt("--since", "HEAD", "--timeout", "5")

@@ -115,7 +115,6 @@ def checkout(tmp_path: Path) -> Iterator[Machine]:
     machine.close()
 
 
-@pytest.mark.slow
 def test_make_cluster_stops_with_the_error_of_a_member_that_cannot_start(checkout: Machine) -> None:
     other = checkout.serve("exec etcdpy")
     output = checkout.start("! timeout 60 make cluster", has_defaults=False).finish()
@@ -128,7 +127,6 @@ def test_make_cluster_stops_with_the_error_of_a_member_that_cannot_start(checkou
     checkout.start("make cluster", has_defaults=False).wait_for("ready at")
 
 
-@pytest.mark.slow
 def test_make_cluster_says_how_to_restart_a_member_that_exits(checkout: Machine) -> None:
     cluster = checkout.start("ETCD_LOG_LEVEL=error make cluster", has_defaults=False)
     urls = "http://127.0.0.1:2379 http://127.0.0.1:22379 http://127.0.0.1:32379"
@@ -141,7 +139,6 @@ def test_make_cluster_says_how_to_restart_a_member_that_exits(checkout: Machine)
     assert all(Path("/proc", pid).exists() for pid in pids[:2])
 
 
-@pytest.mark.slow
 def test_a_member_of_make_cluster_that_loses_its_data_repairs_itself(checkout: Machine) -> None:
     # Two members are enough, and they may have been created without --auto-repair.
     command = "ETCD_AUTO_REPAIR=false make cluster ARGS='infra1 infra2'"
@@ -162,7 +159,6 @@ def test_a_member_of_make_cluster_that_loses_its_data_repairs_itself(checkout: M
     assert checkout.run(read) == "a\nkept\n"
 
 
-@pytest.mark.slow
 def test_two_new_members_of_make_cluster_are_enough(checkout: Machine) -> None:
     first = checkout.start("make cluster ARGS=infra1", has_defaults=False)
     first.wait_for("etcdpy1.log) is not ready: ")
@@ -170,14 +166,12 @@ def test_two_new_members_of_make_cluster_are_enough(checkout: Machine) -> None:
     first.wait_for("ready at")
 
 
-@pytest.mark.slow
 def test_make_cluster_works_on_macos(checkout: Machine) -> None:
     site = macos.environment(checkout.directory / "site")["PYTHONPATH"]
     command = f"PYTHONPATH={site}:{ROOT} make cluster"
     checkout.start(command, has_defaults=False).wait_for("ready at")
 
 
-@pytest.mark.slow
 def test_a_line_of_the_procfile_may_begin_with_a_variable(checkout: Machine) -> None:
     line = "a: ETCD_NAME=a etcdpy --listen-client-urls {0} --advertise-client-urls {0}"
     line = line.format("http://127.0.0.1:2379") + " --listen-peer-urls http://127.0.0.1:12380"

@@ -177,7 +177,6 @@ def test_two_members_start_side_by_side(machine: Machine, default: str, other: s
     assert '"true"' in machine.run("curl -s http://127.0.0.1:12379/health")
 
 
-@pytest.mark.slow
 @runs("docs/start/faq.md", block="--listen-client-urls http://10.0.1.10:2379,")
 def test_a_member_listens_on_its_own_address_too(machine: Machine, block: str) -> None:
     machine.serve(block)
@@ -227,7 +226,6 @@ def test_a_running_cluster_is_imported(
     assert '"Count" : 1\n' in machine.run(check)
 
 
-@pytest.mark.slow
 @runs("docs/guides/secure.md", block="--auth-token jwt")
 def test_a_member_issues_json_web_tokens(machine: Machine, block: str) -> None:
     machine.serve(f"export ETCD_BCRYPT_COST=4\n{block}")

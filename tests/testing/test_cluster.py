@@ -82,7 +82,6 @@ def ids_of_voters(cluster: EtcdCluster) -> dict[str, int]:
     return {one.name: one.id for one in listed if not one.is_learner}
 
 
-@pytest.mark.slow
 @pytest.mark.etcd(users={"alice": "a"}, snapshot_count=5)
 def test_a_wiped_leader_and_a_damaged_member_return_with_all_data_under_new_ids(
     etcd_cluster: EtcdCluster,

@@ -6,7 +6,6 @@ import re
 import shlex
 import signal
 import subprocess
-import sys
 import termios
 import time
 from argparse import Namespace
@@ -20,13 +19,14 @@ from etcdpy.cli.etcdctl.errors import NO_CONNECTION
 from tests.cli.etcdctl.in_process import run
 from tests.cli.etcdctl.recorded_sessions import REJECTED, RELAXED, SHADOWED, UNREACHED
 from tests.conformance.v3.etcdctl import LONG_RUN_S, Player, differences, expected, read_steps
+from tests.harness import commands
 from tests.harness.client import Connection
 from tests.harness.process import wait_until
 
 Step = dict[str, Any]
 StepId = tuple[str, int]
 
-OURS = shlex.join([sys.executable, "-m", "etcdpy.cli.etcdctl"])
+OURS = shlex.join([*commands.ETCDCTL])
 OUR_UTL = "etcdutl"
 STEPS = read_steps()
 SESSIONS = list(dict.fromkeys(step["session"] for step in STEPS))

@@ -133,7 +133,6 @@ def test_a_command_can_be_abbreviated(database: Path) -> None:
     assert etcdutl("c")[0] == 1  # `check` or `completion`
 
 
-@pytest.mark.slow
 def test_check_v2store_reads_the_snapshot_and_the_log_after_it(tmp_path: Path) -> None:
     log = tmp_path / "log"
     with Member(Kind.ETCDPY, tmp_path, "--wal-dir", str(log), "--snapshot-count=20") as member:

@@ -7,7 +7,6 @@ from tests.harness.auth_requests import FAST_HASHES, etcdctl, http, succeed
 from tests.harness.process import Kind, Member
 
 pytestmark = [
-    pytest.mark.slow,
     pytest.mark.filterwarnings("ignore::ResourceWarning"),
     pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning"),
 ]

@@ -4,7 +4,6 @@ import gc
 import signal
 import socket
 import subprocess
-import sys
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
@@ -23,6 +22,7 @@ from etcdpy.store.storage import Storage
 from tests.cli.etcdctl.cluster import LEAVES_SOCKETS, Etcdctl
 from tests.cli.etcdctl.in_process import run
 from tests.cli.etcdctl.scripted import HANG, scripted
+from tests.harness import commands
 from tests.harness.process import Kind, Member, tied_to_parent
 from tests.harness.secure import Files
 
@@ -108,7 +108,7 @@ def test_endpoints_come_from_srv_records(ctl: Etcdctl, monkeypatch: pytest.Monke
 @pytest.mark.soak
 def test_a_watch_shows_progress_notifications(ctl: Etcdctl) -> None:
     args = ["watch", "k", "--progress-notify", "--endpoints", ctl.member.client_url]
-    command = tied_to_parent([sys.executable, "-m", "etcdpy.cli.etcdctl", *args])
+    command = tied_to_parent([*commands.ETCDCTL, *args])
     with subprocess.Popen(command, stdout=subprocess.PIPE) as process:
         line = process.stdout.readline()
         process.send_signal(signal.SIGKILL)
@@ -201,7 +201,6 @@ def test_a_mirror_can_require_tls_with_the_system_authorities(files: Files) -> N
     assert len(there.requests["KV/Txn"]) == 1
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("has_certificate", [False, True])
 def test_every_file_in_ssl_cert_dir_is_trusted(
     has_certificate: bool, files: Files, tmp_path: Path

@@ -47,7 +47,6 @@ def test_etcdctl_times_out_and_names_the_lookup(names: NameServer) -> None:
     assert f"{HANGS}: the DNS lookup of hangs.test timed out" in result.stderr
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "program",
     [

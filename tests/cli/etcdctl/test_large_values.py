@@ -103,7 +103,6 @@ def test_a_restore_to_format_4_leaves_no_version_files(source, tmp_path: Path) -
         assert state_of(restored.start()) == state
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", ["old_source", "source"])
 def test_reading_commands_change_nothing_and_a_copy_starts(request, name, tmp_path: Path) -> None:
     member, state = request.getfixturevalue(name)
@@ -138,7 +137,6 @@ def test_a_truncated_index_is_named_and_repaired(source, tmp_path: Path) -> None
         restored.wait_for_log(f"repaired {index}")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "args",
     [
@@ -167,7 +165,6 @@ def test_memory_does_not_grow_with_the_values(args: tuple[str, ...], tmp_path: P
     assert sum(file.stat().st_size for file in tmp_path.rglob("*.versions")) < 21_000_000
 
 
-@pytest.mark.slow
 @pytest.mark.live
 @pytest.mark.needs("etcdutl")
 def test_the_state_survives_a_round_trip_through_etcd(source, tmp_path: Path) -> None:

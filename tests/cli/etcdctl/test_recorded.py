@@ -34,7 +34,6 @@ def member(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Member]:
         yield one.start()
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "session",
     [

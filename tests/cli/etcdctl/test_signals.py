@@ -153,7 +153,6 @@ def test_a_holder_fails_when_its_lease_cannot_be_renewed(program, ctl, start):
             assert holder.end() == (1, "Error: session expired\n")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("fault", ["revoke", "hang"])
 def test_a_command_and_its_children_are_killed_with_the_session(fault, ctl, start):
     script = "trap '' TERM; sleep 600 & echo $$ $! $ETCD_LOCK_KEY; wait"

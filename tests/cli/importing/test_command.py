@@ -40,7 +40,6 @@ from tests.harness.process import Kind, Member
 from tests.store.helpers import DATA, simulated
 from tests.store.interruptions import interrupted
 
-pytestmark = pytest.mark.slow
 ARCHIVES = Path(__file__).parent / "data"
 THREE = "--initial-cluster=" + ",".join(
     f"{name}=http://localhost:{port}" for name, port in (("default", 2380), ("b", 2), ("c", 3))

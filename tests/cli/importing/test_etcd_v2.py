@@ -147,7 +147,6 @@ def contents(tree: Tree) -> Iterator[object]:
             yield without_ttls(render_event(event))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("has_snapshot", [False, True])
 def test_the_rebuilt_store_is_what_etcd_served(source: Source, has_snapshot: bool) -> None:
     start = max(source.snapshots) if has_snapshot else 0

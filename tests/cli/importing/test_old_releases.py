@@ -6,8 +6,6 @@ import tarfile
 from contextlib import closing
 from pathlib import Path
 
-import pytest
-
 from tests.cli.importing.etcd_files import put, save_directory
 from tests.cli.importing.running import rejected, run_import
 from tests.cli.importing.workload import Client
@@ -16,7 +14,6 @@ from tests.harness.process import Kind, Member
 THE_WAY = "one minor release at a time, up to 3.3"
 
 
-@pytest.mark.slow
 def test_a_killed_etcd_3_3_is_imported_completely(tmp_path):
     with tarfile.open(Path(__file__).parent / "data/etcd-3.3.15.tar.xz") as archive:
         for one in archive:

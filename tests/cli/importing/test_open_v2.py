@@ -87,7 +87,6 @@ def test_nothing_is_asked_if_the_same_flags_expose_nothing_new(tmp_path, entries
     assert (outcome.code, outcome.err) == (0, "")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("flag", "status"),
     [("--enable-v2", 200), ("--enable-v2=false", 404), ("--root-password-file={}", 401)],

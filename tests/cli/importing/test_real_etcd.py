@@ -21,7 +21,7 @@ from tests.harness.cluster import Cluster
 from tests.harness.originals import find_original, preferring, version_of
 from tests.harness.process import Kind, Member, wait_until
 
-pytestmark = [pytest.mark.slow, pytest.mark.live]
+pytestmark = pytest.mark.live
 soak = pytest.mark.soak
 
 

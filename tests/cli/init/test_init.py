@@ -242,7 +242,6 @@ def test_the_ca_is_replaced_as_the_runbook_says(folder):
     assert handshake(folder / "db/ca.pem", folder / "db/member", "db") == "member"
 
 
-@pytest.mark.slow
 def test_a_run_that_is_interrupted_at_any_file_is_completed_by_the_next(folder, monkeypatch):
     words, replace = ("db", "--client-cert-auth"), Path.replace
     init("whole", *words)
@@ -269,7 +268,6 @@ def test_a_run_that_is_interrupted_at_any_file_is_completed_by_the_next(folder, 
     assert step > 20
 
 
-@pytest.mark.slow
 @pytest.mark.skipif(not shutil.which("openssl"), reason="needs openssl")
 def test_the_folder_of_the_former_manual_gets_a_machine_and_a_renewal():
     subprocess.run(["sh", "-ec", BY_HAND], check=True, capture_output=True)

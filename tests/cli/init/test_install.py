@@ -11,8 +11,6 @@ import pytest
 import etcdpy
 from tests.cli.init.commands import init, sourced
 
-pytestmark = pytest.mark.slow
-
 SOURCES = Path(etcdpy.__file__).parents[1]
 _MOUNTS = """
 for name in etc opt var; do

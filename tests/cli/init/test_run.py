@@ -16,8 +16,6 @@ from tests.cli.init.commands import ISOLATED, init
 from tests.harness.auth_requests import PATIENT_VARIABLES
 from tests.style.blocks import get_block
 
-pytestmark = pytest.mark.slow
-
 LOOPBACK = ("127.0.0.1", "127.0.0.2", "127.0.0.3")
 _PRELUDE = """
 ip link set lo up

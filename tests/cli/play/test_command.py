@@ -5,7 +5,6 @@ import re
 import signal
 import socket
 import subprocess
-import sys
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -22,6 +21,7 @@ from etcdpy.cli.play.server import CONTROL_BYTES_MAX
 from etcdpy.cli.play.writes import to_base64
 from tests.cli.play.fake_browser import make_fake_browser
 from tests.cli.play.playing import COMMAND, CONSOLE, DEADLINE_S, Play, eventually, playing
+from tests.harness import commands
 
 NAMES = ("m1", "m2", "m3")
 
@@ -38,7 +38,6 @@ def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Play]:
         assert list(play.directory.iterdir()) == []
 
 
-@pytest.mark.slow
 def test_the_printed_address_is_opened_in_the_browser(shared: Play) -> None:
     opened = shared.directory.with_name("browser.arguments")
     assert eventually(lambda: opened.exists() and opened.read_text()) == f"{shared.url}\n"
@@ -277,7 +276,7 @@ def test_concurrent_actions_are_serialized_and_lose_no_acknowledged_write(play: 
 
 @pytest.mark.soak
 def test_with_authentication_the_logs_name_no_keys_and_writes_need_a_token(play: Play) -> None:
-    etcdctl = [sys.executable, "-m", "etcdpy.cli.etcdctl", "--endpoints", play.endpoints[0]]
+    etcdctl = [*commands.ETCDCTL, "--endpoints", play.endpoints[0]]
     assert "/config/shop/greeting" in json.dumps(play.state())
     for args in ("user add root:secret", "user grant-role root root", "auth enable"):
         subprocess.run([*etcdctl, *args.split()], check=True, timeout=DEADLINE_S)

@@ -52,7 +52,6 @@ def stopped(request, tmp_path_factory):
     return member
 
 
-@pytest.mark.slow
 def test_a_recovery_that_is_killed_at_any_step_can_be_repeated(stopped, tmp_path):
     path, revisions = tmp_path / "data", set()
     for change_count in count():

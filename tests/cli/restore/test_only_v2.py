@@ -100,7 +100,6 @@ def test_a_terminal_shows_the_revision_of_deleted_v3_keys(source: Source, text: 
     assert lines_of(text, Terminal) == lines_of(text)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("text", ["restore backup", "snapshot restore missing.db"])
 def test_a_restore_mentions_only_the_variables_that_it_ignores(tmp_path: Path, text: str) -> None:
     _, output, errors = etcdpy(tmp_path, *text.split(), ETCD_DATA_DIR="new", ETCD_NAMEE="a")

@@ -21,7 +21,7 @@ from tests.harness.process import Kind, Member, wait_until
 from tests.harness.shipping import wait_until_shipped
 from tests.server.backup.shipping.helpers import DEADLINE_S, QUICK
 
-pytestmark = [pytest.mark.slow, *LEAVES_SOCKETS]
+pytestmark = LEAVES_SOCKETS
 both_apis = pytest.mark.parametrize("api", [2, 3])
 V3_PATIENT = ("--command-timeout=60s",)
 ROOTS = (f"/app{number:02}" for number in count())

@@ -29,7 +29,6 @@ def check_rejected(directory: Path, path: Path, text: str, *flags: object) -> No
     assert list(path.parent.glob(f"{path.name}*")) == []
 
 
-@pytest.mark.slow
 def test_a_directory_in_use_is_rejected(directory: Path, tmp_path: Path) -> None:
     with closing(DataDir.open(OsFiles(), str(directory))):
         check_rejected(directory, tmp_path / "file", "stop the member")

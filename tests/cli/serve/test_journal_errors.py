@@ -9,7 +9,6 @@ import pytest
 
 from tests.harness.process import ROOT
 
-pytestmark = pytest.mark.slow
 MEMBER = (
     "--listen-client-urls=unix://client:1",
     "--advertise-client-urls=unix://client:1",

@@ -17,7 +17,6 @@ from etcdpy.store.disk.files import OsFiles
 from tests.harness.process import ALONE, ROOT, tied_to_parent
 
 pytestmark = [
-    pytest.mark.slow,
     pytest.mark.skipif(sys.platform != "linux", reason="systemd needs Linux"),
 ]
 

@@ -6,7 +6,6 @@ import random
 import re
 import shutil
 import subprocess
-import sys
 import tempfile
 from contextlib import closing
 from functools import partial
@@ -22,6 +21,7 @@ from etcdpy.store.storage import Storage
 from etcdpy.store.wal.writer import Limits
 from tests.cli.etcdctl.cluster import LEAVES_SOCKETS
 from tests.cli.verify.checking import fill, flip, verify
+from tests.harness import commands
 from tests.harness.process import Kind, Member, wait_until
 from tests.integration.archives import unpack
 from tests.integration.storage.members import set_file_bytes
@@ -240,7 +240,7 @@ def test_quiet_prints_only_problems_even_if_the_replay_logs(path):
     for file in files_of(path, ".snapshot")[:-1]:
         file.unlink()
     flip(files_of(path, ".index")[0], 40)
-    command = [sys.executable, "-m", "etcdpy", "verify", "--quiet", str(path)]
+    command = [*commands.ETCDPY, "verify", "--quiet", str(path)]
     result = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
     assert (result.returncode, result.stdout, result.stderr.count("\n")) == (1, "", 1)
 

@@ -6,7 +6,6 @@ import os
 import random
 import shutil
 import subprocess
-import sys
 import tempfile
 from contextlib import closing
 
@@ -18,6 +17,7 @@ from etcdpy.cli.verify.files import ScratchVersions
 from etcdpy.cli.verify.report import CannotCheckError
 from tests.cli.etcdctl.cluster import KINDS, LEAVES_SOCKETS, Etcdctl
 from tests.cli.verify.checking import fill, flip, verify
+from tests.harness import commands
 from tests.harness.process import Kind, Member, wait_until
 
 pytestmark = LEAVES_SOCKETS
@@ -114,7 +114,7 @@ def test_a_killed_members_directory_has_its_totals_until_its_log_is_damaged(save
 @pytest.mark.parametrize("kind", KINDS)
 def test_a_running_member_is_not_checked(kind, tmp_path):
     with Member(kind, tmp_path, "--enable-v2") as member:
-        command = [sys.executable, "-m", "etcdpy", "verify", str(member.start().data_dir)]
+        command = [*commands.ETCDPY, "verify", str(member.start().data_dir)]
         result = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
     assert (result.returncode, "stop" in result.stderr) == (2, True), result.stderr
 

@@ -45,7 +45,6 @@ def find_difference(member: ClusterMember, other: ClusterMember) -> float | None
     return next((float(line.split()[-1]) for line in lines if line.startswith(name)), None)
 
 
-@pytest.mark.slow
 def test_a_clock_offset_is_measured_and_logged_by_the_peers(cluster: Cluster) -> None:
     first, second = cluster.all
     second.move_clock(OFFSET_S)
@@ -131,7 +130,6 @@ def test_a_pause_between_two_clock_readings_is_not_a_jump(
     assert not caplog.messages
 
 
-@pytest.mark.slow
 def test_a_key_expires_whatever_the_clock_shows(tmp_path: Path) -> None:
     with Cluster(Kind.ETCDPY, tmp_path, 1, clocks=True) as cluster:
         (member,) = cluster.members

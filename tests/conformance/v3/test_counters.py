@@ -20,7 +20,6 @@ from etcdpy.server.v3.gateway.paths import METHODS
 from tests.conformance.v3.player import Player
 from tests.harness.process import Kind, Member, ServerError, wait_until
 
-pytestmark = pytest.mark.slow
 DEADLINE_S = 30
 #: The short names of the counters. Those of gRPC follow the method, as in `Put started`.
 NAMES = {

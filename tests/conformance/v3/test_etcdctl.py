@@ -48,7 +48,6 @@ def test_keys_are_set_shown_and_removed(member: Member) -> None:
     assert ctl(member, "get", "foo") == ""
 
 
-@pytest.mark.slow
 def test_a_transaction_and_a_compaction(member: Member) -> None:
     ctl(member, "put", "lock", "me")
     lines = 'value("lock") = "me"\n\nput lock you\nget lock\n\nget lock\n\n'

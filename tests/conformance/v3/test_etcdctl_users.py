@@ -59,7 +59,6 @@ def differences(member: Member) -> list[tuple[str, str]]:
     return found
 
 
-@pytest.mark.slow
 @pytest.mark.needs("etcdctl")
 @pytest.mark.parametrize("kind", [Kind.ETCDPY, pytest.param(Kind.ETCD, marks=pytest.mark.live)])
 def test_the_guide_to_users(kind: Kind, tmp_path: Path) -> None:

@@ -124,7 +124,6 @@ def test_a_single_member_matches_the_recordings(setting: Setting, launch_etcdpy:
     assert not differences_in_parallel(setting.names, members)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("part", "stride", "setting"),
     [

@@ -25,7 +25,7 @@ from tests.harness.process import Kind, Launcher, Member, wait_until
 from tests.harness.proxy import GrpcProxy
 
 pytest_plugins = ("tests.harness.plugin",)
-pytestmark = [pytest.mark.slow, pytest.mark.etcd_since("3.5.30")]
+pytestmark = pytest.mark.etcd_since("3.5.30")
 
 HAS_LEADER = (("hasleader", "true"),)
 NO_LEADER = "etcdserver: no leader"

@@ -27,7 +27,6 @@ def error_of(player: Player, method: str, message: bytes) -> tuple[grpc.StatusCo
     return raised.value.code(), raised.value.details()
 
 
-@pytest.mark.slow
 def test_the_responses_of_a_member_without_a_leader(tmp_path: Path) -> None:
     with Cluster(Kind.ETCDPY, tmp_path, 3, *SHORT_TIMERS) as cluster:
         left, *others = start(cluster).members

@@ -16,7 +16,6 @@ from tests.conformance.v3.recordings import Script, scenarios
 from tests.harness.process import AS_3_5, Kind, Member
 from tests.harness.proxy import GrpcProxy
 
-pytestmark = pytest.mark.slow
 STATUS = "Maintenance/Status"
 
 

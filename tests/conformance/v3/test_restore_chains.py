@@ -29,7 +29,6 @@ def entries_in(backup: Path) -> dict[bytes, bytes]:
         return dict(file.items(b"key"))
 
 
-@pytest.mark.slow
 def test_a_chain_with_two_revision_bumps_matches_etcd_3_5_30(tmp_path: Path) -> None:
     with ours(tmp_path) as side:
         side.start().start_from(side.save(), 100)

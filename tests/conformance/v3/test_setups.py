@@ -4,7 +4,6 @@ import hashlib
 import json
 import os
 import subprocess
-import sys
 from pathlib import Path
 
 import jwt
@@ -16,6 +15,7 @@ from etcdpy.pb import rpc_pb2 as rpc
 from tests.conformance.v3.backups import keys_of, put
 from tests.conformance.v3.permission_matrix import Caller
 from tests.conformance.v3.player import Player
+from tests.harness import commands
 from tests.harness.bolt_writer import write
 from tests.harness.certificates import Authority
 from tests.harness.originals import find_original
@@ -28,7 +28,7 @@ pytestmark = pytest.mark.parametrize(
 
 def etcdctl(kind: Kind, *args: str | bytes | Path, stdin: bytes = b"") -> str:
     """Run that server's etcdctl, which must succeed, and return its stderr."""
-    ours = [sys.executable, "-m", "etcdpy.cli.etcdctl"]
+    ours = [*commands.ETCDCTL]
     program = ours if kind is Kind.ETCDPY else [find_original("etcdctl")]
     environment = {**os.environ, "PYTHONPATH": str(ROOT), "PYTHONIOENCODING": "utf-8:strict"}
     result = subprocess.run(
@@ -83,7 +83,6 @@ def test_a_password_need_not_be_utf_8(kind: Kind, tmp_path: Path) -> None:
             etcdctl(kind, endpoint, b"--user=root:\xff\xfe", "put", "a", "b")
 
 
-@pytest.mark.slow
 def test_a_key_whose_lease_is_missing_from_a_backup_is_restored(kind: Kind, tmp_path: Path) -> None:
     backup = tmp_path / "backup"
     with Member(kind, tmp_path / "old") as old, Player(old.start().client_url) as player:

@@ -74,7 +74,6 @@ def play(setting: Setting, directory: Path) -> dict[str, tuple[Any, Any]]:
     return found
 
 
-@pytest.mark.slow
 def test_some_recordings(tmp_path: Path) -> None:
     assert not play(QUICK, tmp_path)
 

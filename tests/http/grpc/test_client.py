@@ -78,7 +78,6 @@ def url(server: ServerThread) -> str:
     return f"127.0.0.1:{server.port}"
 
 
-@pytest.mark.slow
 def test_unary_calls(call: Call, url: str) -> None:
     for size in (0, 10, 100_000, 2_000_000):
         assert call([url], ECHO, b"x" * size, timeout_s=DEADLINE_S) == CallResult(OK, b"x" * size)

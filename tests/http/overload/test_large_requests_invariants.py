@@ -10,7 +10,6 @@ from tests.http.grpc.uploaders import MEMORY_BYTES, SIZE, TOO_MANY, Server
 SIZES = [100, SMALL_BYTES_MAX - 5, SMALL_BYTES_MAX - 4, SIZE, SIZE, 4 * SIZE]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("throttle_bytes", [2 * SIZE, 100 * MEMORY_BYTES])
 @pytest.mark.parametrize("seed", range(3))
 def test_memory_stays_bounded_and_every_request_ends(seed, throttle_bytes, monkeypatch):

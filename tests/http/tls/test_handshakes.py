@@ -151,7 +151,6 @@ def test_few_handshakes_start_in_one_iteration_of_the_loop(hello, tls, monkeypat
     assert max(started.values()) == HANDSHAKES_PER_ITERATION_MAX
 
 
-@pytest.mark.slow
 def test_a_revoked_certificate_is_rejected_on_every_client_listener(files, tmp_path):
     eve = files.authority.issue("eve", "eve")
     crl = files.authority.revoke(tmp_path / "crl.pem", eve.serial)

@@ -9,7 +9,6 @@ import os
 import socket
 import ssl
 import subprocess
-import sys
 import threading
 import time
 from dataclasses import dataclass, replace
@@ -25,6 +24,7 @@ from etcdpy.http.tls.chains import TrustStore
 from etcdpy.http.tls.contexts import ClientTls, ServerTls
 from etcdpy.http.tls.settings import TlsSettings
 from etcdpy.http.tls.x509 import KeyUsage, parse_certificate
+from tests.harness import commands
 from tests.harness.certificates import CLIENT_AUTH, SERVER_AUTH, Pair
 from tests.harness.originals import find_original
 from tests.harness.process import ROOT, Kind, tied_to_parent, wait_until
@@ -35,7 +35,6 @@ from tests.http.tls import kinds
 from tests.http.tls.kinds import CA, Case, issue, leaf
 from tests.http.tls.probe import DEADLINE_S, is_served
 
-pytestmark = pytest.mark.slow
 VERSIONS = [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3]
 RECIPE = "the recipe of Kubernetes"
 
@@ -287,7 +286,7 @@ def test_etcdctl_and_the_grpc_proxy_accept_what_only_go_accepts(member, clients,
         proxy.tls = presenting(recipe)
         words = [f"--cacert={tmp_path}/ca.pem", f"--cert={recipe.cert}", f"--key={recipe.key}"]
         words += [f"--endpoints={proxy.start().client_url}", f"--command-timeout={DEADLINE_S}s"]
-        words = [sys.executable, "-m", "etcdpy.cli.etcdctl", *words, "put", "a", "1"]
+        words = [*commands.ETCDCTL, *words, "put", "a", "1"]
         assert subprocess.check_output(tied_to_parent(words), cwd=ROOT) == b"OK\n"
 
 

@@ -83,7 +83,6 @@ def test_a_proxy_does_not_apply_these_checks_to_client_urls(tmp_path, has_client
     assert request(build_proxy_tls(config_of(files, **values)).to_clients, files.server) == 200
 
 
-@pytest.mark.slow
 def test_a_member_with_another_name_gets_no_data_until_its_certificate_is_replaced(tmp_path):
     files = Files.make(tmp_path / "files")
     eve = files.authority.issue("eve", "eve")

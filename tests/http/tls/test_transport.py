@@ -156,7 +156,6 @@ def test_records_of_any_size_arrive_however_they_are_split(client):
             data = data[client.sock.send(data[: draw.choice((1, 5, 9000, 100_000))]) :]
 
 
-@pytest.mark.slow
 def test_a_client_that_does_not_read_pauses_the_protocol(client, echo):
     message = random.Random(0).randbytes(1000) * 16_000
     sender = threading.Thread(target=client.sock.sendall, args=[client.encrypt(message)])

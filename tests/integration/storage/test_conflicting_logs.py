@@ -16,7 +16,6 @@ from tests.cli.salvage.checking import restore, salvage, salvage_in_a_process
 from tests.harness.cluster import CAMPAIGN_AT_ONCE, Cluster, ClusterMember
 from tests.harness.process import READY_DEADLINE_S, Kind, Member, run_to_end, wait_until
 
-pytestmark = pytest.mark.slow
 WITHDRAWN = "it has withdrawn because its log conflicts with the leader's"
 #: Both sides compact their logs, so that the conflict must be found in the snapshots' histories.
 FEW_ENTRIES = ("--snapshot-count=5", "--experimental-snapshot-catchup-entries=1")

@@ -4,13 +4,10 @@ import socket
 from contextlib import ExitStack
 from pathlib import Path
 
-import pytest
-
 from tests.harness.metrics import metrics
 from tests.harness.ports import free_port
 from tests.harness.process import Kind, Limits, Member, wait_until
 
-pytestmark = pytest.mark.slow
 OPEN_FILES = 200
 
 

@@ -23,7 +23,7 @@ from tests.integration.storage.full_disks import (
     used_bytes,
 )
 
-pytestmark = [pytest.mark.slow, pytest.mark.soak]
+pytestmark = pytest.mark.soak
 
 VALUE_BYTES = 50_000
 #: The suffix of the file, and what the member is doing.

@@ -32,8 +32,6 @@ from tests.integration.storage.full_disks import (
     used_bytes,
 )
 
-pytestmark = pytest.mark.slow
-
 Disks = dict[str, LoopDisk]
 
 

@@ -6,7 +6,6 @@ from tests.harness.releases import unpack_release
 from tests.integration.undo.checking import check_seed
 from tests.integration.undo.shell import Shell
 
-pytestmark = pytest.mark.slow
 QUICK = {
     "v3 values are overwritten beside transfers, under a prefix with a tab": 25,
     "a v2 loop deletes hosts while others come and go": 18,
@@ -54,13 +53,11 @@ def test_undo_leaves_the_history_without_the_accident(seed, tmp_path, shell):
     check(seed, tmp_path, shell)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("seed", MORE.values(), ids=MORE)
 def test_more_seeds(seed, tmp_path, shell):
     check(seed, tmp_path, shell)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("seed", "words"), FAULTS.values(), ids=FAULTS)
 def test_more_seeds_find_the_faults_of_an_earlier_release(seed, words, tmp_path):
     with Shell(unpack_release("b623842a")) as earlier:  # 0.4.0

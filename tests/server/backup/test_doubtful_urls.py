@@ -11,7 +11,6 @@ from tests.harness.healing import DEADLINE_S, KEYS, HealingCluster, keys_of, wai
 from tests.harness.process import Kind, run_to_end, wait_until
 from tests.server.restore.continuous.backups import usual_source
 
-pytestmark = pytest.mark.slow
 WARNING = "names a local folder"
 
 

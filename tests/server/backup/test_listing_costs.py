@@ -103,7 +103,6 @@ def test_verification_does_not_list_the_rest_of_the_log_for_each_checkpoint(buck
     assert bucket.page_counts["log"] <= 4 * checkpoint_count
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("is_replacement", [False, True])
 def test_a_replay_finds_a_segment_that_is_listed_last(bucket, is_replacement):
     source = Source(bucket.root / "p")

@@ -31,8 +31,6 @@ from tests.server.backup.scripted_s3 import (
 )
 from tests.server.restore.continuous.backups import at_index, restored_index, usual_source
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture
 def server(monkeypatch: pytest.MonkeyPatch) -> Iterator[Scripted]:

@@ -40,7 +40,7 @@ from tests.mvcc.random_requests import RandomRequests
 from tests.mvcc.session import READERS
 from tests.store.helpers import DATA, open_store, simulated
 
-pytestmark = [pytest.mark.slow, pytest.mark.interpreted]
+pytestmark = pytest.mark.interpreted
 
 BLOCK_BYTES = 300
 LARGE = b"x" * BLOCK_BYTES

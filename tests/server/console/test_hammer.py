@@ -42,7 +42,6 @@ def busy_cluster(directory: Path, *options: str) -> Iterator[tuple[Cluster, traf
     assert served.errors == 0
 
 
-@pytest.mark.slow
 def test_the_hammer_and_its_prefix_are_first_in_top_of_another_member(
     tmp_path: Path, record_property: Record
 ) -> None:
@@ -84,7 +83,6 @@ def test_the_hammer_and_its_prefix_rise_to_the_top_of_an_open_page(
     record_property("tally", f"first on the page after {took_s:.1f} s")
 
 
-@pytest.mark.slow
 def test_a_limit_rejects_the_hammer_and_none_of_the_others(tmp_path: Path) -> None:
     with busy_cluster(tmp_path, "--client-rate-limit=20") as (cluster, hammer):
         limited: set[str] = set()

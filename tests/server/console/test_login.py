@@ -11,8 +11,6 @@ from etcdpy.testing import Etcd
 from tests.server.console.browser import screenshot
 from tests.server.console.keys_page import KeysPage, http, put_v2
 
-pytestmark = pytest.mark.slow
-
 if TYPE_CHECKING:
     from playwright.sync_api import Page
 

@@ -9,8 +9,6 @@ from tests.server.console.browser import REBOUND_NAME, Pages
 from tests.server.console.other_origin import open_at
 from tests.server.console.requests import send
 
-pytestmark = pytest.mark.slow
-
 #: Writes one key in each way that a page has, and returns the ways that gave it a response.
 WRITE = """async (url) => {
     const put = (name) => JSON.stringify({key: btoa(name)});

@@ -135,7 +135,6 @@ def test_responses_are_not_delayed_by_nagles_algorithm(run: Run) -> None:
     run(main())
 
 
-@pytest.mark.slow
 def test_cancellation_at_any_moment_cleans_up(run: Run) -> None:
     async def live() -> None:
         async with Server(unsafe_no_fsync=True):

@@ -52,7 +52,6 @@ with etcdpy.Server(data_dir=sys.argv[1]) as server:
 """
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "code",
     [
@@ -66,7 +65,6 @@ def test_a_fork_does_not_disturb_the_parent(code: str, tmp_path: Path) -> None:
     assert not list(tmp_path.iterdir())
 
 
-@pytest.mark.slow
 def test_a_killed_host_can_restart_while_its_child_lives(tmp_path: Path) -> None:
     command = [sys.executable, "-W", "ignore", "-c", _ORPHAN, str(tmp_path)]
     with subprocess.Popen(

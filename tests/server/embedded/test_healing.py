@@ -102,7 +102,6 @@ def test_an_evicted_member_returns_but_a_removed_one_ends(monkeypatch: pytest.Mo
         assert evicted.join(DEADLINE_S)
 
 
-@pytest.mark.slow
 def test_a_remote_peer_needs_a_token_and_the_members_are_limited(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:

@@ -1,12 +1,8 @@
 """Backups rest only on members that are known to be right."""
 
-import pytest
-
 from tests.cli.etcdctl.in_process import run as etcdctl
 from tests.harness.healing import DEADLINE_S, KEYS, HealingCluster, keys_of, write_keys
 from tests.harness.shipping import wait_until_shipped
-
-pytestmark = pytest.mark.slow
 
 
 def test_a_diverged_member_ships_no_backup_and_is_not_shown_as_voting(tmp_path):

@@ -22,7 +22,6 @@ from tests.server.healing.states import (
     v2_values,
 )
 
-pytestmark = pytest.mark.slow
 CHECKS = "etcdpy.server.healing.consistency."
 
 

@@ -1,7 +1,5 @@
 """A cluster that --join has founded can repair a founder from its first moment."""
 
-import pytest
-
 from tests.harness.healing import (
     HealingCluster,
     check_replaced,
@@ -11,7 +9,6 @@ from tests.harness.healing import (
 )
 from tests.harness.process import LISTEN_MS
 
-pytestmark = pytest.mark.slow
 HOUR_S = 3600
 #: The member responds to the other founders, but does not get as far as starting.
 STALLED = {

@@ -37,7 +37,6 @@ EVICT_AFTER_S = "etcdpy.server.healing.planner.EVICT_AFTER_S"
 TOKEN = "0123456789abcdef" * 4
 
 
-@pytest.mark.slow
 def test_a_single_member_grows_to_its_size_and_a_standby_takes_over(tmp_path):
     with HealingCluster(tmp_path, 1, size=3) as cluster:
         first = cluster.start().members[0]
@@ -68,7 +67,6 @@ def test_a_single_member_grows_to_its_size_and_a_standby_takes_over(tmp_path):
         assert third.name not in cluster.listed()
 
 
-@pytest.mark.slow
 def test_a_rolling_restart_adopts_join(tmp_path):
     with HealingCluster(tmp_path, 3) as cluster:
         for member in cluster.members:
@@ -100,7 +98,6 @@ def test_a_rolling_restart_adopts_join(tmp_path):
         )
 
 
-@pytest.mark.slow
 def test_joining_needs_the_token_which_is_never_sent(tmp_path):
     path, other = tmp_path / "token", tmp_path / "other"
     path.write_text(f"{TOKEN}\n")
@@ -221,7 +218,6 @@ def test_a_conflicting_log_is_kept_even_after_an_eviction(tmp_path):
         wait_for_reason(a, "not supported for learner")
 
 
-@pytest.mark.slow
 def test_a_repair_with_mutual_tls_and_authentication(tmp_path):
     files = Files.make(tmp_path / "certificates")
     flags = (*TIMERS, *files.flags(), *files.flags("peer-"), "--cluster-size=3")

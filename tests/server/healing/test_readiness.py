@@ -51,7 +51,6 @@ def allow_promotions(cluster: HealingCluster, voters: list[ClusterMember]) -> No
     cluster.restart(voters)
 
 
-@pytest.mark.slow
 def test_a_member_under_repair_notifies_systemd_when_it_votes(tmp_path):
     with HealingCluster(tmp_path, 3, size=3) as cluster:
         a, b, c = start_without_promotions(cluster)
@@ -69,7 +68,6 @@ def test_a_member_under_repair_notifies_systemd_when_it_votes(tmp_path):
         assert keys_of(c) == KEYS
 
 
-@pytest.mark.slow
 def test_a_member_under_repair_serves_clients(tmp_path):
     with HealingCluster(tmp_path, 3, size=3) as cluster:
         a, b, c = start_without_promotions(cluster)

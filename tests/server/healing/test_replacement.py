@@ -25,7 +25,6 @@ from tests.harness.loop_disk import open_or_skip
 from tests.harness.process import LISTEN_MS, Kind, run_to_end, wait_until
 from tests.integration.storage.damage import flip, read_files, records_of, segments_of
 
-pytestmark = pytest.mark.slow
 NOT_STRICT = "--strict-reconfig-check=false"  # or a manual change waits for five seconds
 NO_PROMOTION = {"etcdpy.server.healing.planner.PROMOTE_AFTER_S": 3600}
 

@@ -28,7 +28,7 @@ from tests.harness.containers import measure
 from tests.server.member.mixed_actions import Actions
 from tests.server.member.with_flags import running
 
-pytestmark = [pytest.mark.slow, pytest.mark.interpreted]
+pytestmark = pytest.mark.interpreted
 
 DEADLINE_S = 20.0
 #: A level container may differ by this many items, such as timers. Keep it below the rounds.

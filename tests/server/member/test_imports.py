@@ -89,13 +89,11 @@ for module in pkgutil.walk_packages(etcdctl.__path__, "etcdpy.cli.etcdctl."):
     assert "pydantic" not in modules_after(code)
 
 
-@pytest.mark.slow
 def test_the_command_is_ready_without_the_slow_modules(member: PreludeMember) -> None:
     listed = member.log_text().partition("at readiness:")[2].splitlines()[0]
     assert slow_ones(json.loads(listed)) == []
 
 
-@pytest.mark.slow
 def test_an_embedded_server_is_ready_without_the_slow_modules() -> None:
     assert slow_ones(modules_after("import etcdpy\nwith etcdpy.Server(): pass")) == []
 

@@ -5,13 +5,10 @@ import subprocess
 import sys
 from pathlib import Path
 
-import pytest
-
 from tests.harness import macos
 from tests.harness.prelude import PreludeMember
 from tests.harness.process import ROOT, Kind
 
-pytestmark = pytest.mark.slow
 DEADLINE_S = 60
 
 

@@ -16,7 +16,6 @@ MISMATCH = "does not hold the password of root in the"
 
 # etcdctl leaves its connection for the end of the process to close.
 pytestmark = [
-    pytest.mark.slow,
     pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning"),
 ]
 

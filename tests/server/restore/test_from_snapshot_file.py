@@ -32,7 +32,6 @@ def versions_at(store: Store, revision: int) -> list[bytes]:
     return [store.engine.load(entry) for entry in store.page(b"", None, revision, 100).kvs]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(150))
 def test_any_history_round_trips(seed: int, tmp_path: Path) -> None:
     before, after = history(seed), Session()

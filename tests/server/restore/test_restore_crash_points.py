@@ -29,7 +29,6 @@ from tests.store.helpers import DATA, SNAPSHOTS, Member, script, simulated, stat
 from tests.store.interruptions import interrupted
 from tests.store.simulated_files import SimulatedCrash, SimulatedFiles
 
-pytestmark = pytest.mark.slow
 COPY = "/copy"
 
 

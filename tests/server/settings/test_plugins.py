@@ -9,8 +9,6 @@ import pytest
 
 from tests.harness.process import ROOT
 
-pytestmark = pytest.mark.slow
-
 #: Follows Logfire's rule for the models that it records.
 RECORDING = """
 class Recorder:

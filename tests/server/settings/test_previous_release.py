@@ -81,7 +81,7 @@ def differences(cases, directory):
     return [(case, before, now) for case, before, now in rows if before != now]
 
 
-@pytest.mark.parametrize("rows", [ROWS[::4], pytest.param(ROWS * 10, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("rows", [ROWS[::4], ROWS * 10])
 def test_settings_and_errors_are_those_of_the_previous_release(rows, tmp_path):
     example = file_case(read_released(PREVIOUS, "config.example.yml"))
     assert differences([example, *generated_cases(rows)], tmp_path)[:3] == []

@@ -133,7 +133,6 @@ def test_delete_obeys_the_conditions_in_its_body(server, query, options, status)
     assert curl(server, f"/k{query}", "-XDELETE", *options) == (status, left)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 def test_a_random_body_is_stored_or_rejected(server, seed):
     source, ask = random.Random(seed), partial(asking.ask, server.port)

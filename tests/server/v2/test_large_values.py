@@ -75,7 +75,6 @@ def escaped(server: ServerThread, monkeypatch: pytest.MonkeyPatch) -> list[int]:
     return sizes
 
 
-@pytest.mark.slow
 @pytest.mark.interpreted
 def test_a_listing_escapes_its_values_in_slices(server: ServerThread, escaped: list[int]) -> None:
     for name in (b"/bin/a", b"/bin/b"):
@@ -85,7 +84,6 @@ def test_a_listing_escapes_its_values_in_slices(server: ServerThread, escaped: l
     assert max(escaped) < MIB // 4
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("query", [b"", b"?quorum=true", b"?after=0"])
 @pytest.mark.interpreted
 def test_a_read_escapes_its_value_in_slices(
@@ -99,7 +97,6 @@ def test_a_read_escapes_its_value_in_slices(
     assert max(escaped) < MIB // 4
 
 
-@pytest.mark.slow
 @pytest.mark.interpreted
 def test_a_write_and_its_watchers_escape_the_event_in_slices(
     server: ServerThread, escaped: list[int]

@@ -91,7 +91,6 @@ def test_an_http_1_0_client_gets_a_length_so_that_it_notices_a_cut(
     assert not is_any_listing_open(server)
 
 
-@pytest.mark.slow
 def test_the_length_of_a_listing_holds_while_its_keys_change(server: ServerThread) -> None:
     tree, before = server.backend.tree, expected(server)
     changed = []

@@ -1,9 +1,15 @@
 """Starts the simulator from a test."""
 
+import atexit
+import json
 import os
+import signal
 import subprocess
 import sys
+from functools import cache
 from pathlib import Path
+
+from tests.harness import templates
 
 ROOT = Path(__file__).parents[3]
 #: The scenarios that `make test` runs, so that each guarantee has a test there.
@@ -27,3 +33,29 @@ def simulate(*arguments, program=("-m", "tests.simulation.whole")):
         text=True,
         check=False,
     )
+
+
+def find_violation(name: str) -> str:
+    """Run a seed or a scenario in a fork of a simulator that has been loaded before."""
+    template = _load()
+    try:
+        print(name, file=template.stdin, flush=True)
+        return json.loads(template.stdout.readline())
+    except BaseException:  # its next line would be taken for the result of another scenario
+        _load.cache_clear()
+        os.killpg(template.pid, signal.SIGKILL)
+        raise
+
+
+@cache
+def _load() -> subprocess.Popen:
+    """The template exits at the end of its input."""
+    template = templates.spawn(
+        ["-m", "tests.simulation.whole.template"],
+        env=os.environ | {"PYTHONHASHSEED": "0", "PYTHONPATH": str(ROOT)},
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        text=True,
+    )
+    atexit.register(template.communicate)
+    return template

@@ -5,9 +5,7 @@ import re
 import pytest
 
 from tests.simulation.whole import directed
-from tests.simulation.whole.launch import simulate
-
-pytestmark = pytest.mark.slow
+from tests.simulation.whole.launch import find_violation, simulate
 
 #: Runs the simulator on a product with a defect.
 BROKEN = """
@@ -109,15 +107,15 @@ OPEN_FAULTS = {
 
 @pytest.mark.parametrize("name", directed.list_names())
 def test_directed_scenario(name):
-    run = simulate(name)
-    if run.returncode and name in OPEN_FAULTS:
+    violation = find_violation(name)
+    if violation and name in OPEN_FAULTS:
         pytest.xfail(OPEN_FAULTS[name])
-    assert run.returncode == 0, run.stdout + run.stderr
+    assert not violation, f"repeat: python -m tests.simulation.whole --trace {name}"
 
 
 def test_the_checker_notices_the_deletion_of_the_last_copy():
     case = "auto-repair:empty,empty,damaged"
-    assert simulate(case).returncode == 0
+    assert not find_violation(case)
     run = simulate(case, program=("-c", BROKEN.format(CARELESS)))
     assert "the last copy of the acknowledged writes" in run.stdout, run
 
@@ -150,7 +148,7 @@ def test_the_checker_notices_reckless_advice():
 
 
 def test_the_checker_notices_two_holders_and_a_repeated_write():
-    assert simulate(STALLS_SEED).returncode == 0
+    assert not find_violation(STALLS_SEED)
     run = simulate(STALLS_SEED, program=("-c", BROKEN.format(HASTY)))
     for text in ("/lock has two", "/election has two", "not the oldest", "more than once"):
         assert text in run.stdout, run

@@ -79,7 +79,6 @@ def test_a_directory_is_verified_salvaged_and_copied(saved: Saved, tmp_path: Pat
     check_untouched(added)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("command", ["snapshot restore", "import", "restore"])
 def test_a_failed_restore_is_repeated(saved: Saved, tmp_path: Path, command: str) -> None:
     added, source = litter_empty_layout(tmp_path / "data"), saved.snapshot

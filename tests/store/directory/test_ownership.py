@@ -58,7 +58,6 @@ def test_the_remedy_never_changes_a_directory_above_the_data(tmp_path: Path) -> 
     assert " -R " not in log
 
 
-@pytest.mark.slow
 @needs_root
 @pytest.mark.parametrize("command", ["snapshot restore", "import", "restore"])
 def test_a_restore_as_root_warns_in_another_users_directory(

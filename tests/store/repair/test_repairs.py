@@ -30,8 +30,6 @@ from tests.store.helpers import (
 from tests.store.interruptions import interrupted
 from tests.store.simulated_files import SimulatedFiles
 
-pytestmark = pytest.mark.slow
-
 ONE_SEGMENT = Limits(ahead_bytes=40, wals_max=0, snapshots_max=0)
 SEGMENTS = Limits(segment_bytes=400, ahead_bytes=60, wals_max=0, snapshots_max=0)
 LAYOUTS = pytest.mark.parametrize("limits", [ONE_SEGMENT, SEGMENTS], ids=["one", "several"])

@@ -27,7 +27,6 @@ from tests.store.helpers import (
 )
 from tests.store.simulated_files import SimulatedFiles
 
-pytestmark = pytest.mark.slow
 PAGE_BYTES = 64
 #: Without preallocation, the file ends with its last frame.
 KEEP_ALL = Limits(segment_bytes=400, ahead_bytes=0, wals_max=0, snapshots_max=0)

@@ -189,7 +189,6 @@ _VALUES = st.recursive(
 )
 
 
-@pytest.mark.slow
 @given(_VALUES, st.booleans(), st.sampled_from([None, 1]))
 def test_the_output_of_the_json_module_is_read_back(
     value: object, is_ascii: bool, indent: int | None

@@ -78,7 +78,6 @@ def test_keepalive_pings_move_a_watch_off_a_member_that_hangs(program, members, 
         assert watch.out.split("\n")[2::3] == ["before", "during", "after"]
 
 
-@pytest.mark.slow
 def test_a_lock_outlives_the_member_that_renewed_it(members):
     """With etcd's etcdctl this depends on which member its balancer has picked."""
     ctl, ttl_s = Etcdctl(members[2]), 5
@@ -98,7 +97,6 @@ def test_the_proxy_serves_its_first_write_while_a_member_is_stopped(members, tmp
         put(proxy, "proxied", "1")
 
 
-@pytest.mark.slow
 @BOTH
 def test_a_watch_without_a_leader_ends_with_code_5(program, members):
     alone = urls(members[:1])
@@ -111,7 +109,6 @@ def test_a_watch_without_a_leader_ends_with_code_5(program, members):
                 assert new.end() == (5, NO_LEADER)
 
 
-@pytest.mark.slow
 @BOTH
 @pytest.mark.parametrize("kind", SERVERS)
 def test_long_commands_log_in_again_after_a_restart(program, kind, tmp_path):

@@ -4,8 +4,6 @@ import subprocess
 import sys
 from pathlib import Path
 
-import pytest
-
 from etcdpy.cli.etcdctl.client.diagnostics import find_condition
 from tests.cli.etcdctl.cluster import LEAVES_SOCKETS
 from tests.cli.etcdctl.in_process import run
@@ -15,7 +13,6 @@ from tests.harness.process import wait_until
 pytestmark = LEAVES_SOCKETS
 
 
-@pytest.mark.slow
 def test_the_condition_replaces_the_guess_that_it_is_not_etcd(tmp_path: Path) -> None:
     url, peer, absent = (f"http://127.0.0.1:{free_port()}" for _ in range(3))
     flags = [f"--data-dir={tmp_path / 'data'}", "--cluster-size=3", f"--join={absent}"]

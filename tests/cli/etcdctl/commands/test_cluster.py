@@ -39,7 +39,6 @@ def wait_for_status(endpoint, *texts):
     return outputs[-1]
 
 
-@pytest.mark.slow
 def test_a_cluster_grows_and_shrinks_and_the_status_explains_each_step(tmp_path):
     with HealingCluster(tmp_path, 3, size=3) as members:
         for member in members.members:
@@ -122,7 +121,6 @@ def test_a_member_without_data_gives_its_reason_although_there_is_no_quorum():
         assert members.connect(member=third).get("/a").value == b"1"
 
 
-@pytest.mark.slow
 def test_a_survivor_that_restarted_without_a_quorum_gives_its_reason_once(tmp_path):
     with Cluster(Kind.ETCDPY, tmp_path, 2) as members:
         survivor, lost = members.start().members
@@ -169,7 +167,6 @@ def test_resizing_needs_a_size_and_the_feature_level(settings, error):
         assert "no fixed size, 1 voting" in cluster(etcd.client_url, "status")[1]
 
 
-@pytest.mark.slow
 def test_the_status_shows_each_members_version_and_build_beside_an_older_release(tmp_path):
     with Cluster(Kind.ETCDPY, tmp_path, 2) as members:
         current, old = members.members

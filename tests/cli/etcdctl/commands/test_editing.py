@@ -126,7 +126,6 @@ def test_an_export_may_be_edited(ctl: Ctl) -> None:
     assert done == "1 added, 0 changed, 1 removed, 1 unchanged\n"
 
 
-@pytest.mark.slow
 def test_on_a_terminal_pruning_without_an_end_marker_is_confirmed(
     ctl: Ctl, member: Member, tmp_path: Path
 ) -> None:
@@ -139,7 +138,6 @@ def test_on_a_terminal_pruning_without_an_end_marker_is_confirmed(
         assert ctl("ls", "/o") == keys
 
 
-@pytest.mark.slow
 def test_a_large_import_is_split_into_transactions_that_the_server_accepts(ctl: Ctl) -> None:
     keys = {f"/m/{number}": "v" * 9000 for number in range(300)}
     text = json.dumps({"prefix": "/m/", "keys": keys}).encode()
@@ -214,7 +212,6 @@ def test_a_deletion_can_be_previewed_and_backed_up(ctl: Ctl, tmp_path: Path) -> 
     assert "invalid txn request" in ctl("txn", stdin=text, code=3)
 
 
-@pytest.mark.slow
 def test_a_large_deletion_needs_confirmation_only_on_a_terminal(ctl: Ctl, member: Member) -> None:
     keys = {f"/q/{number:03}": "" for number in range(101)}
     text = json.dumps({"keys": keys}).encode()
@@ -233,7 +230,6 @@ def test_a_large_deletion_needs_confirmation_only_on_a_terminal(ctl: Ctl, member
     assert ctl(*args) == "101\n"
 
 
-@pytest.mark.slow
 def test_a_key_that_exists_only_in_v2_gets_a_hint_on_a_terminal(ctl: Ctl, member: Member) -> None:
     with member.connect() as connection:
         connection.request("PUT", "/v2/keys/old", "value=1")
@@ -248,7 +244,6 @@ def test_a_key_that_exists_only_in_v2_gets_a_hint_on_a_terminal(ctl: Ctl, member
     assert run_on_terminal(["del", "/old"], variables) == (0, "1\n")
 
 
-@pytest.mark.slow
 def test_ls_hints_at_a_v2_directory(ctl: Ctl, member: Member) -> None:
     with member.connect() as connection:
         connection.request("PUT", "/v2/keys/legacy/a", "value=1")

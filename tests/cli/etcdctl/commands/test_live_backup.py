@@ -3,7 +3,6 @@
 import os
 import shutil
 import subprocess
-import sys
 from base64 import b64encode
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
@@ -18,6 +17,7 @@ from etcdpy.cli.etcdctl.commands.storage.frozen_files import FrozenFiles
 from etcdpy.store.directory.datadir import DataDir
 from etcdpy.store.directory.layout import FORMAT_NAME
 from etcdpy.store.disk.files import OsFiles
+from tests.harness import commands
 from tests.harness.cluster import request_json
 from tests.harness.process import Kind, Member, wait_until
 
@@ -43,7 +43,6 @@ def count_keys(copy: Path, *flags: str) -> int:
     return len(found["kvs"])
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("level", [V3_ALARMS, LATEST])
 def test_a_copy_made_under_load_has_every_earlier_write(level: int, tmp_path: Path) -> None:
     flag, stop, revisions, copies = f"--max-feature-level={level}", Event(), [1], {}
@@ -61,7 +60,7 @@ def test_a_copy_made_under_load_has_every_earlier_write(level: int, tmp_path: Pa
                 copy.mkdir()  # as kubespray does
                 copies[copy] = revisions[-1] - 1
                 args = ["backup", "--data-dir", str(member.data_dir), "--backup-dir", str(copy)]
-                command = [sys.executable, "-m", "etcdpy.cli.etcdctl", *args]
+                command = [*commands.ETCDCTL, *args]
                 subprocess.run(command, env={**os.environ, "ETCDCTL_API": "2"}, check=True)
         finally:
             stop.set()

@@ -1,19 +1,19 @@
 """How the member commands print an ID with a leading zero. The recordings mask IDs."""
 
 import subprocess
-import sys
 from itertools import count
 from pathlib import Path
 
 import pytest
 
 from etcdpy.cluster.membership.identity import derive_member_id
+from tests.harness import commands
 from tests.harness.originals import find_original
 from tests.harness.process import Kind, Member
 
 ORIGINAL = find_original("etcdctl")
 PROGRAMS = [
-    pytest.param([sys.executable, "-m", "etcdpy.cli.etcdctl"], id="ours"),
+    pytest.param([*commands.ETCDCTL], id="ours"),
     pytest.param(
         [ORIGINAL],
         id="original",

@@ -42,7 +42,6 @@ WRAPPERS = {
 }
 
 
-@pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="sudo is recognized through /proc")
 @pytest.mark.parametrize(
     ("chain", "is_typed"),

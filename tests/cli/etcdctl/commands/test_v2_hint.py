@@ -16,7 +16,6 @@ from tests.harness.process import Kind, Member
 
 # etcdctl leaves its connection for the end of the process to close.
 pytestmark = [
-    pytest.mark.slow,
     pytest.mark.filterwarnings("ignore::ResourceWarning"),
     pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning"),
 ]

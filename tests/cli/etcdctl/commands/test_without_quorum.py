@@ -13,7 +13,6 @@ from tests.harness.cluster import Cluster
 from tests.harness.process import Kind, Member
 
 pytestmark = [
-    pytest.mark.slow,
     pytest.mark.filterwarnings("ignore::ResourceWarning"),
     pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning"),
 ]

@@ -2,17 +2,18 @@
 
 import os
 import pty
+import shlex
 import subprocess
-import sys
 from collections.abc import Iterator
 
 import pytest
 
 from tests.cli.etcdctl.cluster import LEAVES_SOCKETS, Etcdctl, started
+from tests.harness import commands
 from tests.harness.process import Kind
 
 pytestmark = LEAVES_SOCKETS
-COMMAND = (sys.executable, "-m", "etcdpy.cli.etcdctl")
+COMMAND = commands.ETCDCTL
 SECRET = "a\n\tb\x1b[2J\x9b\x7f"
 KEY = f"/k{SECRET}/x"
 
@@ -73,7 +74,7 @@ def test_etcd_compatible_output_is_not_escaped(ctl: Etcdctl) -> None:
 def test_a_closed_pipe_is_not_an_error(ctl: Etcdctl) -> None:
     for number in range(5):
         ctl("put", f"/many/{number}", "v" * 60_000)  # more than a pipe holds
-    line = f"{' '.join(COMMAND)} get --prefix /many/ | head -n 1"
+    line = f"{shlex.join(COMMAND)} get --prefix /many/ | head -n 1"
     environment = {**os.environ, "ETCDCTL_ENDPOINTS": ctl.member.client_url}
     result = subprocess.run(line, shell=True, env=environment, capture_output=True, check=True)
     assert (result.stdout, result.stderr) == (b"/many/0\n", b"")

@@ -1,12 +1,12 @@
 """Runs our v2 etcdctl through the interface that the conformance tests use for etcd's."""
 
-import sys
 import tempfile
 from typing import Any
 
 from etcdpy.cli.etcdctl.v2.etcdctl import main
 from tests.cli.etcdctl.in_process import run
 from tests.conformance.etcdctl_suite import Ctl, Outcome
+from tests.harness import commands
 
 #: On a busy machine, a response can take longer than the default of two seconds.
 PATIENT = ("--timeout=60s", "--total-timeout=60s")
@@ -15,7 +15,7 @@ PATIENT = ("--timeout=60s", "--total-timeout=60s")
 class OurCtl(Ctl):
     """Runs commands in this process, except for those that run in the background."""
 
-    program = (sys.executable, "-m", "etcdpy.cli.etcdctl")
+    program = commands.ETCDCTL
 
     def run(self, *arguments: str, stdin: str = "") -> Outcome:
         args = self.words(*arguments)[len(self.program) :]

@@ -5,8 +5,6 @@ import pytest
 from tests.harness.auth_requests import FAST_HASHES, basic, etcdctl, http
 from tests.harness.process import Kind, Member
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture(scope="module")
 def member(tmp_path_factory):

@@ -19,7 +19,6 @@ from tests.server.backup.shipping.helpers import QUICK
 pytestmark = LEAVES_SOCKETS
 
 
-@pytest.mark.slow
 def test_a_directory_is_restored_with_its_hidden_keys_and_ttls(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -13,7 +13,7 @@ from tests.cli.etcdctl.v2.our_etcdctl import PATIENT, OurCtl
 from tests.harness.process import Kind, Member
 
 pytest_plugins = ("tests.harness.plugin",)
-pytestmark = [pytest.mark.slow, *LEAVES_SOCKETS]
+pytestmark = LEAVES_SOCKETS
 
 AWKWARD = {
     "?a b%41#+&;=": "a+b&c=%41;",

@@ -11,8 +11,6 @@ from tests.harness.auth_requests import FAST_HASHES
 from tests.harness.process import Kind, Member
 from tests.harness.secure import Files, SecureMember
 
-pytestmark = pytest.mark.slow
-
 
 def v2(line, stdin=b"", **variables):
     environment = {f"ETCDCTL_{name}": str(value) for name, value in variables.items()}

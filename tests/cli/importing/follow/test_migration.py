@@ -87,7 +87,6 @@ def assert_same(source: Member, target: Member) -> None:
     assert v2_listing(target) == v2_listing(source)
 
 
-@pytest.mark.slow
 @every_source
 def test_a_followed_source_is_copied_completely_and_watches_resume(
     source: Member, target: Member

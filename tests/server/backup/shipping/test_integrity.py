@@ -25,8 +25,6 @@ from tests.server.backup.shipping.helpers import (
 )
 from tests.server.restore.continuous.backups import Source, damage, restored_index
 
-pytestmark = pytest.mark.slow
-
 pytest_plugins = ("tests.harness.plugin",)
 
 YEAR_S = 365 * 86400

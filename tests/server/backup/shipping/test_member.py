@@ -24,7 +24,6 @@ from tests.server.backup.shipping.helpers import (
 pytest_plugins = ("tests.harness.plugin",)
 
 
-@pytest.mark.slow
 def test_a_new_cluster_is_restorable_from_its_first_write_through_restarts(
     launch_etcdpy: Launcher, backup: Backup
 ) -> None:
@@ -78,7 +77,6 @@ def wait_for_checkpoint_at(backup: Backup, revision: int) -> None:
     wait_until(is_there, DEADLINE_S, f"a checkpoint at revision {revision}")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("level", [2, 5])
 def test_a_long_log_is_followed_by_a_checkpoint(
     launch_etcdpy: Launcher, backup: Backup, level: int

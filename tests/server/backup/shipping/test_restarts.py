@@ -1,14 +1,11 @@
 """A restart keeps the entries that a snapshot covers but the backup lacks."""
 
-import pytest
-
 from tests.harness.process import Launcher
 from tests.server.backup.shipping.helpers import Backup, metric, put, served, start, wait_shipped
 
 pytest_plugins = ("tests.harness.plugin",)
 
 
-@pytest.mark.slow
 def test_a_kill_after_a_snapshot_leaves_no_gap(launch_etcdpy: Launcher, backup: Backup) -> None:
     member = start(launch_etcdpy(*backup.flags, "--snapshot-count=10"))
     wait_shipped(member)

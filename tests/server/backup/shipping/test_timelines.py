@@ -40,7 +40,6 @@ def the_other(backup: Backup, first: str) -> str:
     return second
 
 
-@pytest.mark.slow
 def test_a_forced_cluster_begins_a_timeline(launch_etcdpy: Launcher, backup: Backup) -> None:
     member = launch_etcdpy(*backup.flags)
     before = write_and_stop(member, "a")
@@ -51,7 +50,6 @@ def test_a_forced_cluster_begins_a_timeline(launch_etcdpy: Launcher, backup: Bac
     assert backup.restored(the_other(backup, first)) == after
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("overtakes", [False, pytest.param(True, marks=pytest.mark.soak)])
 def test_a_rolled_back_data_directory_begins_a_timeline(
     launch_etcdpy: Launcher, backup: Backup, tmp_path: Path, overtakes: bool
@@ -72,7 +70,6 @@ def test_a_rolled_back_data_directory_begins_a_timeline(
     member.wait_for_log("differ from" if overtakes else "it reaches index")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("had_key", [False, pytest.param(True, marks=pytest.mark.soak)])
 def test_another_key_begins_a_timeline(
     launch_etcdpy: Launcher, backup: Backup, tmp_path: Path, had_key: bool
@@ -148,7 +145,6 @@ def test_a_member_that_received_a_snapshot_uploads_a_checkpoint(
         assert backup.restored() == served(new)
 
 
-@pytest.mark.slow
 def test_a_member_of_the_previous_release_keeps_the_timeline(
     tmp_path: Path, backup: Backup
 ) -> None:

@@ -33,7 +33,6 @@ def play(setting: Setting, names: list[str], directory: Path) -> None:
             assert differences(names, proxy.start().client_url).keys() <= DIFFERENT.keys()
 
 
-@pytest.mark.slow
 def test_calls_that_the_proxy_handles_itself(tmp_path: Path) -> None:
     names = [name for name in USUAL.names if name.startswith(_OWN) and name not in _SLOW]
     assert len(names) > 15

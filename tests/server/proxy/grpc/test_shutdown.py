@@ -19,7 +19,6 @@ from tests.harness.proxy import GrpcProxy
 REQUESTS = {"Lock/Lock": lock_pb2.LockRequest, "Election/Campaign": election_pb2.CampaignRequest}
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "options", [(), ("--experimental-enable-grpc-logging",)], ids=["plain", "logged"]
 )

@@ -2,8 +2,6 @@
 
 from pathlib import Path
 
-import pytest
-
 from tests.cli.etcdctl.cluster import LEAVES_SOCKETS, Etcdctl
 from tests.harness.process import Kind, run_to_end
 from tests.harness.secure import Files, SecureMember
@@ -12,7 +10,6 @@ from tests.harness.secure_grpc_proxy import SecureProxy
 pytestmark = LEAVES_SOCKETS
 
 
-@pytest.mark.slow
 def test_certificates_are_presented_and_required(tmp_path: Path) -> None:
     files = Files.make(tmp_path / "files")
     authority = str(files.authority.path)

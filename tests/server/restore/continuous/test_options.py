@@ -22,7 +22,6 @@ from tests.server.restore.continuous.backups import (
 )
 
 
-@pytest.mark.slow
 def test_a_dry_run_predicts_the_restore_and_creates_nothing(tmp_path: Path) -> None:
     usual_source(tmp_path / "backup")
     (tmp_path / "tmp").mkdir()

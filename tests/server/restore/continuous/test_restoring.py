@@ -34,8 +34,6 @@ from tests.server.restore.continuous.backups import (
 from tests.store.helpers import DATA
 from tests.store.interruptions import interrupted
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.mark.parametrize(
     "seed", [0, *(pytest.param(n, marks=pytest.mark.soak) for n in range(1, 30))]

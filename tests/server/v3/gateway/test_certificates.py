@@ -2,13 +2,9 @@
 
 import json
 
-import pytest
-
 from tests.harness.certificates import client_context
 from tests.harness.process import Kind
 from tests.harness.secure import Files, SecureMember
-
-pytestmark = pytest.mark.slow
 
 
 def test_only_a_common_name_in_the_clients_own_certificate_is_rejected(tmp_path):

@@ -129,7 +129,6 @@ def draw_responses(random: Random) -> list[Message]:
     ]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(6))
 def test_the_bytes_are_those_of_the_whole_message(seed: int) -> None:
     for message in draw_responses(Random(seed)):

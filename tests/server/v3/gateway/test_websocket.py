@@ -67,7 +67,6 @@ def run_all(*calls) -> None:
     asyncio.run(main())
 
 
-@pytest.mark.slow
 @pytest.mark.skipif(not os.path.exists("/proc/self/status"), reason="needs the peak size")
 @pytest.mark.parametrize("messages", [[PUT], [PIECES], PIECES], ids=["frame", "frames", "messages"])
 def test_many_large_puts_succeed_in_little_memory(tmp_path, messages):
@@ -83,7 +82,6 @@ def test_websockets_and_posts_share_few_call_slots(tmp_path):
         run_all(*(call for _ in range(8) for call in (put(member, [PUT]), post(member))))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("sent_bytes", [100_000, None], ids=["a part", "all"])
 def test_clients_that_disconnect_leave_nothing_claimed(tmp_path, sent_bytes):
     async def leave() -> None:
@@ -99,7 +97,6 @@ def test_clients_that_disconnect_leave_nothing_claimed(tmp_path, sent_bytes):
         run_all(put(member, [PUT]), post(member))
 
 
-@pytest.mark.slow
 def test_a_stalled_upload_does_not_block_other_requests(tmp_path):
     async def main() -> None:
         stalled = [await open_socket(member) for _ in range(2)]
