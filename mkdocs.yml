@@ -9,6 +9,9 @@ theme:
   name: readthedocs
   highlightjs: false  # it would be loaded from a CDN
 
+extra_css:
+  - site.css
+
 plugins:
   - search
 
