@@ -30,11 +30,13 @@ pytest.register_assert_rewrite(*(f"tests.{helpers.name}" for helpers in HELPERS)
 
 # Imported only now, so that their asserts are rewritten.
 from tests.harness import cheap_hashes, commands, requirements  # noqa: E402
+from tests.harness.deadlines import scaled  # noqa: E402
 from tests.harness.originals import preferring  # noqa: E402
 from tests.harness.templates import is_template  # noqa: E402
+from tests.harness.timers import steady_by_default  # noqa: E402
 from tests.server.console.browser import is_shared_browser  # noqa: E402
 
-pytest_plugins = ("tests.tiers.plugin",)
+pytest_plugins = ("tests.tiers.plugin", "tests.harness.stalls")
 
 # Hypothesis's defaults fail a test on a busy machine, and draw new examples in each run.
 _UNTIMED = settings(deadline=None, suppress_health_check=[HealthCheck.too_slow], print_blob=True)
@@ -42,8 +44,11 @@ settings.register_profile("seeded", _UNTIMED, derandomize=True, database=None)
 settings.register_profile("soak", _UNTIMED, derandomize=False, max_examples=2_000)
 settings.load_profile("seeded")
 
+#: The suites whose clusters run as a user's would.
+USUAL_TIMERS = ("acceptance", "benchmarks", "examples")
+
 #: How long a process may take to exit after its test module has finished.
-END_DEADLINE_S = 5.0
+END_DEADLINE_S = scaled(5)
 
 #: Modules and tests that run on etcdpy and on the real etcd. The `etcd` case only confirms that
 #: the expectations are right, or repeats the `etcdpy` case, so it runs in `make soak`.
@@ -174,8 +179,13 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, object, object]:
-    """Compare with etcd 3.4 in the tests that ask for it, including their fixtures."""
-    with preferring("3.4" if item.get_closest_marker("etcd_3_4") else ""):
+    """Choose the release of etcd and the timers of clusters, for a test and its fixtures."""
+    is_campaign = any(map(item.get_closest_marker, ("soak", "acceptance")))
+    is_steady = not is_campaign and _suite(item.nodeid) not in USUAL_TIMERS
+    with (
+        preferring("3.4" if item.get_closest_marker("etcd_3_4") else ""),
+        steady_by_default(is_steady),
+    ):
         return (yield)
 
 

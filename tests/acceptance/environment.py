@@ -12,12 +12,11 @@ from pathlib import Path
 
 import pytest
 
-#: Some packages are built from source.
-INSTALL_DEADLINE_S = 600.0
+from tests.harness.deadlines import LONG_DEADLINE_S
 
 
 def run_or_skip(
-    command: Sequence[str], directory: Path, deadline_s: float = INSTALL_DEADLINE_S
+    command: Sequence[str], directory: Path, deadline_s: float = LONG_DEADLINE_S
 ) -> None:
     """Run an installation step. If it fails, skip the test with the step's output."""
     shown = " ".join(Path(word).name for word in command)

@@ -14,12 +14,13 @@ from cryptography.hazmat.primitives.asymmetric import ec
 
 from tests.acceptance.environment import plain_environment, run_or_skip
 from tests.harness.certificates import write_key
+from tests.harness.deadlines import DEADLINE_S, scaled
 from tests.harness.ports import free_port
 from tests.harness.process import ROOT, wait_until
 
 VERSION = "1.34"
 INSTALLED = ROOT / "build" / f"kubernetes-{VERSION}"
-READY_DEADLINE_S = 120.0
+READY_DEADLINE_S = scaled(120)
 TOKEN = "secret"
 
 #: The API server's compaction interval, which is five minutes in production.
@@ -155,7 +156,7 @@ class ApiServer:
         if self._process is not None:
             self._process.terminate()
             try:
-                self._process.wait(10.0)
+                self._process.wait(DEADLINE_S)
             except subprocess.TimeoutExpired:
                 self._process.kill()
                 self._process.wait()

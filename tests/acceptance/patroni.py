@@ -17,17 +17,16 @@ import yaml
 from tests.acceptance.machine import on_a_machine
 from tests.acceptance.postgres import Database, find_binaries, user_id
 from tests.harness.client import Connection, HttpResponse, NotSentError
+from tests.harness.deadlines import DEADLINE_S, scaled
 from tests.harness.ports import free_port
-from tests.harness.process import EXIT_DEADLINE_S, ServerError, wait_until
+from tests.harness.process import ServerError, wait_until
 
 SCOPE = "shop"
 FOLDER = f"/service/{SCOPE}"
 #: The shortest TTL that Patroni allows, for fast failovers, with matching loop and retry times.
 TIMES_S = {"ttl": 20, "loop_wait": 1, "retry_timeout": 5}
 #: Enough to create or copy a database on a busy machine.
-BOOT_DEADLINE_S = 90.0
-#: Enough for the leader key's TTL, one loop of each node, and the promotion.
-FAILOVER_DEADLINE_S = 60.0
+BOOT_DEADLINE_S = scaled(90)
 LOOPBACK = "127.0.0.1"
 
 
@@ -102,7 +101,7 @@ class Node:
         """Kill Patroni and PostgreSQL at once, like a power failure."""
         if self._process is not None and self.is_running:
             os.killpg(self._process.pid, signal.SIGKILL)
-            self._process.wait(EXIT_DEADLINE_S)
+            self._process.wait(DEADLINE_S)
 
     @contextmanager
     def frozen(self) -> Iterator[None]:

@@ -1,6 +1,7 @@
 """The steps in the life of a Patroni cluster: bootstrap, replication, switchover and failover."""
 
-from tests.acceptance.patroni import BOOT_DEADLINE_S, FAILOVER_DEADLINE_S, Pair
+from tests.acceptance.patroni import BOOT_DEADLINE_S, Pair
+from tests.harness.deadlines import DEADLINE_S
 
 TABLE = "CREATE TABLE seen (value int PRIMARY KEY)"
 
@@ -23,9 +24,7 @@ def follow(pair: Pair, values: list[int]) -> None:
     if not replica.is_running:
         replica.launch()
     replica.wait_role("replica", BOOT_DEADLINE_S)
-    replica.wait(
-        lambda: replica.database.values() == values, FAILOVER_DEADLINE_S, f"{values} copied"
-    )
+    replica.wait(lambda: replica.database.values() == values, DEADLINE_S, f"{values} copied")
 
 
 def switch_over(pair: Pair) -> None:
@@ -35,11 +34,11 @@ def switch_over(pair: Pair) -> None:
     assert response is not None
     assert response.status == 200, response.body
     pair.swap()
-    pair.primary.wait_until_accepts(insert(2), FAILOVER_DEADLINE_S)
+    pair.primary.wait_until_accepts(insert(2), DEADLINE_S)
 
 
 def fail_over(pair: Pair, value: int) -> None:
     """Kill the primary, and wait until the other node accepts writes."""
     pair.primary.kill()
     pair.swap()
-    pair.primary.wait_until_accepts(insert(value), FAILOVER_DEADLINE_S)
+    pair.primary.wait_until_accepts(insert(value), DEADLINE_S)

@@ -8,7 +8,8 @@ from pathlib import Path
 from typing import Any
 
 from tests.harness.cluster import Cluster
-from tests.harness.process import READY_DEADLINE_S, Kind, Member, wait_until
+from tests.harness.deadlines import DEADLINE_S
+from tests.harness.process import Kind, Member, wait_until
 from tests.harness.proxy import Proxy
 from tests.harness.secure import Files, SecureMember
 
@@ -93,7 +94,7 @@ def proxied(kind: Kind, directory: Path) -> Iterator[Store]:
     with ExitStack() as stack:
         member = stack.enter_context(Member(kind, directory / "member")).start()
         proxy = stack.enter_context(Proxy(kind, directory / "proxy", [member])).start()
-        wait_until(proxy.endpoints_are_known, READY_DEADLINE_S, "the proxy knows its member")
+        wait_until(proxy.endpoints_are_known, DEADLINE_S, "the proxy knows its member")
         yield Store({"proxy": proxy.client_url}, [member, proxy])
 
 

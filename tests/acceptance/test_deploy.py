@@ -7,6 +7,7 @@ import yaml
 
 from tests.acceptance.kubernetes import ApiServer
 from tests.deploy.network import DEPLOY
+from tests.harness.deadlines import scaled
 from tests.harness.process import Kind, Member, wait_until
 
 pytestmark = pytest.mark.acceptance
@@ -32,7 +33,7 @@ def test_the_manifest_passes_strict_validation_and_the_restricted_policy(tmp_pat
             lax = manifest.replace("runAsNonRoot: true", "runAsNonRoot: false")
             return "would violate PodSecurity" in "".join(server.kubectl(*DRY_RUN, stdin=lax))
 
-        wait_until(is_warned, 120, "a warning about a pod that may run as root")
+        wait_until(is_warned, scaled(120), "a warning about a pod that may run as root")
         lines = server.kubectl(*DRY_RUN, stdin=manifest)
         assert [line.partition("/")[2] for line in lines] == [
             f"{document['metadata']['name']} created (server dry run)" for document in documents

@@ -15,6 +15,7 @@ import pytest
 
 from tests.acceptance.environment import plain_environment, python_with
 from tests.harness import go
+from tests.harness.deadlines import scaled
 from tests.harness.distant_link import DistantLink
 from tests.harness.http2 import FORM
 from tests.harness.process import Kind
@@ -25,7 +26,7 @@ pytestmark = pytest.mark.acceptance
 
 SOURCES = Path(__file__).with_name("http2_clients")
 ROUND_TRIP_S = 0.2
-RUN_DEADLINE_S = 90.0
+RUN_DEADLINE_S = scaled(90)
 
 
 class Load(NamedTuple):

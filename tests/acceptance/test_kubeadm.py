@@ -19,7 +19,8 @@ import yaml
 from tests.acceptance.environment import plain_environment, run_or_skip
 from tests.acceptance.kubernetes import ApiServer, program
 from tests.harness.client import Connection, NotSentError
-from tests.harness.process import READY_DEADLINE_S, BareMember, Kind, wait_until
+from tests.harness.deadlines import DEADLINE_S
+from tests.harness.process import BareMember, Kind, wait_until
 
 pytestmark = [pytest.mark.acceptance, pytest.mark.timeout(1200)]
 
@@ -139,7 +140,7 @@ def test_the_static_pod_passes_its_probes_and_serves(kubeadm: Kubeadm, tmp_path:
             found = server.kubectl("get", "configmaps", "-o", "jsonpath={.items[*].data.key}")
             return found == ["value"]
 
-        wait_until(is_kept, READY_DEADLINE_S, "the API server lists the object after the restart")
+        wait_until(is_kept, DEADLINE_S, "the API server lists the object after the restart")
         # Consistent lists from the watch cache depend on our version and progress notifications.
         metrics = server.kubectl("get", "--raw", "/metrics")
         assert any(

@@ -29,6 +29,7 @@ from tests.cli.importing.follow.running import (
     Import,
     v3_state,
 )
+from tests.harness.deadlines import scaled
 from tests.harness.process import Kind, Member, wait_until
 
 pytestmark = [
@@ -105,7 +106,10 @@ class Load:
     async def run(self) -> float:
         """Write until stopped, and return the rate that was reached."""
         places, number, began_s = asyncio.Semaphore(WRITES_IN_FLIGHT_MAX), 0, time.monotonic()
-        async with AsyncClient(self._url, timeout=60) as client, asyncio.TaskGroup() as group:
+        async with (
+            AsyncClient(self._url, timeout=scaled(60)) as client,
+            asyncio.TaskGroup() as group,
+        ):
             while not self.stop.is_set():
                 await asyncio.sleep(began_s + number / WRITES_PER_S - time.monotonic())
                 await places.acquire()
@@ -139,7 +143,7 @@ def watch_until_end(url: str, revision: int, stop: Flag) -> list[Event]:
 
 def test_a_move_under_load_loses_nothing(source: Member, target: Member, took: Took) -> None:
     url, load, stop = source.client_url, Load(source.client_url), Flag()
-    with ThreadPoolExecutor() as threads, Client(url, timeout=60) as client:
+    with ThreadPoolExecutor() as threads, Client(url, timeout=scaled(60)) as client:
         try:
             watching = threads.submit(watch_until_end, url, 2, stop)
             writing = threads.submit(asyncio.run, load.run())

@@ -10,7 +10,8 @@ import pytest
 from tests.acceptance.config_maps import MAPS, config_map, count_statuses
 from tests.acceptance.conftest import took_on
 from tests.acceptance.kubernetes import ApiServer, Watch
-from tests.harness.healing import DEADLINE_S, HealingCluster, wipe
+from tests.harness.deadlines import DEADLINE_S
+from tests.harness.healing import HealingCluster, wipe
 from tests.harness.process import Kind, wait_until
 
 pytestmark = [pytest.mark.acceptance, pytest.mark.timeout(1200)]

@@ -10,12 +10,12 @@ import pytest
 from tests.acceptance.environment import plain_environment
 from tests.acceptance.libraries.catalog import NODE
 from tests.conformance.corrections import NOT_FOUND, NOT_FOUND_WITH_HINT
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, Member
 
 pytestmark = pytest.mark.acceptance
 
 SCRIPT = Path(__file__).with_name("node_etcd.js")
-RUN_DEADLINE_S = 60.0
 
 
 def outcome(command: Sequence[str], kind: Kind, directory: Path) -> list[str]:
@@ -27,7 +27,7 @@ def outcome(command: Sequence[str], kind: Kind, directory: Path) -> list[str]:
             capture_output=True,
             text=True,
             check=False,
-            timeout=RUN_DEADLINE_S,
+            timeout=DEADLINE_S,
             env=plain_environment(),
         )
     assert done.returncode == 0, f"{kind}: {done.stdout[-2000:]}\n{done.stderr}"

@@ -15,11 +15,12 @@ from typing import Any
 import pytest
 
 from tests.acceptance.conftest import Took
-from tests.acceptance.patroni import FAILOVER_DEADLINE_S, FOLDER, TIMES_S, Pair
+from tests.acceptance.patroni import FOLDER, TIMES_S, Pair
 from tests.acceptance.patroni_steps import bootstrap, fail_over, follow, insert, switch_over
 from tests.acceptance.postgres import Writer
 from tests.acceptance.stores import PASSWORD, STORES, USER, three, with_auth
 from tests.harness.cluster import Cluster
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, wait_until
 from tests.harness.unready import Unready, restart_unready
 
@@ -101,7 +102,7 @@ def test_the_primary_stays_when_its_member_restarts_and_cannot_serve(
                 return len(re.findall("the leader with the lock|[Dd]emot", primary.log_text()))
 
             before = count()
-            primary.wait(lambda: count() > before, FAILOVER_DEADLINE_S, "the end of a cycle")
+            primary.wait(lambda: count() > before, DEADLINE_S, "the end of a cycle")
 
         def used_url() -> str:
             return re.findall(r"Selected new etcd server (\S+)", primary.log_text())[-1]
@@ -135,8 +136,8 @@ def test_the_leader_key_outlasts_a_pause_of_the_store_unless_the_primary_is_dead
         cluster.pause(PAUSE_S)
         # Patroni makes its database read-only while it cannot reach the store.
         with measured(took, "store paused: the same primary accepts writes"):
-            pair.primary.wait_until_accepts(insert(2), FAILOVER_DEADLINE_S)
-            pair.primary.wait_role("primary", FAILOVER_DEADLINE_S)
+            pair.primary.wait_until_accepts(insert(2), DEADLINE_S)
+            pair.primary.wait_role("primary", DEADLINE_S)
         wait_renewed(cluster, pair)
         assert leader_key(cluster)["createdIndex"] == created_index
         follow(pair, [1, 2])
@@ -148,12 +149,12 @@ def test_the_leader_key_outlasts_a_pause_of_the_store_unless_the_primary_is_dead
         recovered_s = time.monotonic()
         pair.primary.wait(
             lambda: leader_key(cluster).get("value") == pair.primary.name,
-            FAILOVER_DEADLINE_S,
+            DEADLINE_S,
             "the replica has the leader key",
         )
         replaced_s = time.monotonic() - recovered_s
         took("paused, primary dead: the replica has the key", replaced_s)
-        pair.primary.wait_until_accepts(insert(3), FAILOVER_DEADLINE_S)
+        pair.primary.wait_until_accepts(insert(3), DEADLINE_S)
         took("paused, primary dead: the replica accepts writes", time.monotonic() - recovered_s)
         assert replaced_s <= TIMES_S["ttl"] + TIMES_S["loop_wait"]
 
@@ -175,7 +176,7 @@ def wait_renewed(cluster: Cluster, pair: Pair) -> None:
         seen.add(node["modifiedIndex"])
         return len(seen) > RENEWALS
 
-    wait_until(is_renewed, FAILOVER_DEADLINE_S, "the key is renewed")
+    wait_until(is_renewed, DEADLINE_S, "the key is renewed")
 
 
 def test_the_limited_user_may_do_what_patroni_needs_and_no_more(kind: Kind, tmp_path: Path) -> None:

@@ -16,6 +16,7 @@ import pytest
 
 from tests.acceptance.environment import plain_environment, python_with
 from tests.acceptance.machine import on_a_machine_alone
+from tests.harness.deadlines import LONG_DEADLINE_S
 from tests.harness.originals import find_original
 from tests.harness.process import ROOT, Kind
 from tests.harness.reference import Trait, lacks
@@ -27,7 +28,6 @@ REQUIREMENTS = ("python-etcd==0.4.5", "pyOpenSSL>=23,<24.3", "pynose>=1.5,<2", "
 MODULES = ("etcd.tests.integration.test_simple", "etcd.tests.integration.test_ssl")
 AUTH = "etcd.tests.test_auth"
 PLUGIN = Path(__file__).with_name("published_plugin.py")
-RUN_DEADLINE_S = 400.0
 
 
 def put_on_path(kind: Kind, folder: Path) -> None:
@@ -60,7 +60,7 @@ def outcomes(python: Path, kind: Kind, directory: Path) -> dict[str, str]:
             stdout=output,
             stderr=output,
             check=False,
-            timeout=RUN_DEADLINE_S,
+            timeout=LONG_DEADLINE_S,
         )
     assert report.exists(), (directory / "output").read_text(errors="replace")[-3000:]
     cases = ElementTree.parse(report).iter("testcase")

@@ -21,7 +21,8 @@ import pytest
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.harness.certificates import client_context
 from tests.harness.client import Connection
-from tests.harness.http2 import DEADLINE_S, FORM, Http2Client
+from tests.harness.deadlines import DEADLINE_S
+from tests.harness.http2 import FORM, Http2Client
 from tests.harness.nginx import NGINX
 from tests.harness.ports import free_port
 from tests.harness.process import Kind, tied_to_parent, wait_until

@@ -9,6 +9,7 @@ import pytest
 import yaml
 
 from tests.acceptance.environment import plain_environment, python_with
+from tests.harness.deadlines import scaled
 from tests.harness.process import Kind, Member
 
 pytestmark = pytest.mark.acceptance
@@ -16,7 +17,7 @@ pytestmark = pytest.mark.acceptance
 #: The next release moved this module to an extension.
 REQUIREMENTS = ("salt>=3006,<3008", "python-etcd==0.4.5")
 SCRIPT = Path(__file__).with_name("salt_calls.py")
-RUN_DEADLINE_S = 120.0
+RUN_DEADLINE_S = scaled(120)
 
 
 def outcome(python: Path, kind: Kind, directory: Path) -> list[dict[str, Any]]:

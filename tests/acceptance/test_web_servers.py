@@ -13,13 +13,13 @@ import pytest
 
 import etcdpy
 from tests.acceptance.environment import plain_environment, python_with
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import ROOT, Kind, Member, tied_to_parent, wait_until
 
 pytestmark = pytest.mark.acceptance
 
 #: pyuwsgi is uWSGI as a wheel, which needs no compiler.
 REQUIREMENTS = ("gunicorn", "pyuwsgi", "fastapi", "uvicorn")
-DEADLINE_S = 60.0
 
 APPLICATION = """
 import os, threading, time

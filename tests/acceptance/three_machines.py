@@ -17,13 +17,14 @@ from pathlib import Path
 from etcdpy.cli.init import variables
 from tests.acceptance.environment import plain_environment
 from tests.harness.certificates import Authority
+from tests.harness.deadlines import scaled
 from tests.harness.ports import free_port
 from tests.harness.process import BareMember, Kind, wait_until
 from tests.style.blocks import READY
 
 #: The manual's addresses, and those that replace them.
 ADDRESSES = {f"10.0.1.1{number}": f"127.0.0.{number + 1}" for number in range(3)}
-DEADLINE_S = 180.0
+DEADLINE_S = scaled(180)
 _FUNCTIONS = r"""
 ask() {
     echo "$@" > request.tmp; mv request.tmp request

@@ -9,9 +9,8 @@ import pytest
 
 from etcdpy.base import log_writer
 from etcdpy.base.log_writer import BackgroundFile, Backlog
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import wait_until
-
-DEADLINE_S = 10.0
 
 
 class Pipe:

@@ -5,6 +5,7 @@ import socket
 import pytest
 
 from etcdpy.base.lookups import address_of, start_lookup
+from tests.harness.deadlines import DEADLINE_S
 
 
 @pytest.mark.parametrize(
@@ -19,7 +20,7 @@ def test_a_host_that_the_c_library_would_misread_is_not_looked_up(host: str) -> 
 
 @pytest.mark.parametrize("host", ["", "127.1", "127.0.0.1"])
 def test_an_empty_or_abbreviated_host_is_accepted(host: str) -> None:
-    assert start_lookup(host).wait(30) == ["127.0.0.1"]
+    assert start_lookup(host).wait(DEADLINE_S) == ["127.0.0.1"]
 
 
 def test_a_zone_is_an_interface_or_its_number() -> None:

@@ -14,6 +14,7 @@ import uvloop
 
 from etcdpy.base.tasks import RESTART_DELAY_S, spawn_restarting, supervising
 from tests.harness.certificates import Authority, client_context
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import ROOT
 from tests.harness.virtual_time import run_virtual
 
@@ -46,7 +47,7 @@ logs.finish()
 def run(statements: str) -> subprocess.CompletedProcess[str]:
     command = [sys.executable, "-c", PROGRAM.format(statements)]
     return subprocess.run(
-        command, cwd=ROOT, capture_output=True, text=True, timeout=60, check=False
+        command, cwd=ROOT, capture_output=True, text=True, timeout=DEADLINE_S, check=False
     )
 
 

@@ -6,9 +6,9 @@ import pytest
 
 from benchmarks.settling import BEGUN as BEGIN
 from benchmarks.settling import is_taking_one
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, Member, wait_until
 
-DEADLINE_S = 30.0
 BEGUN = "I | etcdserver: start to snapshot (applied: 20, lastsnap: 9)\n"
 
 

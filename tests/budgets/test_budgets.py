@@ -7,9 +7,9 @@ import sys
 import pytest
 
 from tests.budgets import baseline
+from tests.harness.deadlines import LONG_DEADLINE_S
 from tests.harness.process import ROOT, tied_to_parent
 
-DEADLINE_S = 300
 ADVICE = (
     "`python -m tests.budgets OPERATION` shows the counts by function. If the work is necessary, "
     "run `python -m tests.budgets --update` with Python 3.11, and give the reason in the commit."
@@ -19,7 +19,7 @@ ADVICE = (
 @pytest.mark.interpreted
 def test_each_operation_stays_within_its_budget() -> None:
     words = tied_to_parent([sys.executable, "-m", "tests.budgets", "--json"])
-    counted = json.loads(subprocess.check_output(words, cwd=ROOT, timeout=DEADLINE_S))
+    counted = json.loads(subprocess.check_output(words, cwd=ROOT, timeout=LONG_DEADLINE_S))
     recorded = baseline.read()
     assert counted.keys() == recorded.keys()
     units = ("calls", "bytecodes") if baseline.HAS_RECORDED_BYTECODES else ("calls",)

@@ -9,9 +9,10 @@ import pytest
 from etcdpy import Client
 from tests.cli.etcdctl.backups import save
 from tests.cli.etcdctl.cluster import LEAVES_SOCKETS, Etcdctl
-from tests.cli.etcdctl.v2.our_etcdctl import PATIENT, OurCtl
+from tests.cli.etcdctl.v2.our_etcdctl import OurCtl
 from tests.cli.importing.follow.running import run_import
 from tests.harness import commands
+from tests.harness.deadlines import DEADLINE_S, scaled
 from tests.harness.process import Kind, Member, wait_until
 from tests.harness.releases import WITHOUT_RAW, unpack_release
 from tests.server.backup.shipping.helpers import QUICK
@@ -38,7 +39,7 @@ def get(member: Member, key: str) -> bytes:
 
 
 def v2(member: Member, *words: str, stdin: str = "", code: int = 0) -> str:
-    done = OurCtl(member, *PATIENT).run(*words, stdin=stdin)
+    done = OurCtl(member).run(*words, stdin=stdin)
     assert done.code == code, done.err
     return done.out if "export" in words and not code else done.out + done.err
 
@@ -110,8 +111,10 @@ def test_a_backup_and_an_undo(tmp_path: Path) -> None:
         good = put(member, "/key", ALL_BYTES)
         accident = put(member, "/key", LOOKALIKE)
         words = ("restore", "/key", "--from", str(backup))
-        undo, ctl = (*words, f"--overwritten={accident}"), OurCtl(member, *PATIENT)
-        wait_until(lambda: ctl.run(*undo, "--dry-run").code == 0, 40, "the shipped accident")
+        undo, ctl = (*words, f"--overwritten={accident}"), OurCtl(member)
+        wait_until(
+            lambda: ctl.run(*undo, "--dry-run").code == 0, DEADLINE_S, "the shipped accident"
+        )
 
         assert "/key: skipped" in ctl.run(*words, f"--index={good}").out
         put(member, "/key", LOOKALIKE[:-1] + b"\x81")  # a later write is not the accident's
@@ -125,7 +128,7 @@ def test_a_backup_and_an_undo(tmp_path: Path) -> None:
         own += (f"--initial-cluster={restored.initial_cluster}",)
         own += (f"--initial-advertise-peer-urls={restored.peer_url}",)
         command = [*commands.ETCDPY, "restore", str(backup), *own]
-        subprocess.run(command, env=restored.environment(), check=True, timeout=120)
+        subprocess.run(command, env=restored.environment(), check=True, timeout=scaled(120))
         assert get(restored.start(), "/key") == ALL_BYTES
 
 

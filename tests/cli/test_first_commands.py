@@ -20,12 +20,13 @@ from etcdpy.server.settings.sources import VALUE_TYPES
 from tests.cli.etcdctl.terminal import run_on_terminal
 from tests.conformance import corrections
 from tests.harness import commands
-from tests.harness.cluster import STEADY, Cluster
+from tests.harness.cluster import Cluster
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.healing import QUICK, wait_for_reason
 from tests.harness.ports import free_port
 from tests.harness.process import ROOT, BareMember, Kind, Member, run_to_end, wait_until
+from tests.harness.timers import STEADY
 
-DEADLINE_S = 60.0
 READY = " is ready at "
 EXAMPLE = (ROOT / "config.example.yml").read_text()
 
@@ -66,7 +67,9 @@ def test_the_start_ends_with_a_command_that_works(member: Member) -> None:
     assert f"{READY}{member.client_url} | console: off (--enable-console) | try: curl " in line
     assert "\x1b" not in log
     command = line.partition("try: ")[2]
-    done = subprocess.run(["sh", "-c", command], capture_output=True, timeout=60, check=True)
+    done = subprocess.run(
+        ["sh", "-c", command], capture_output=True, timeout=DEADLINE_S, check=True
+    )
     assert done.stdout == b"hello"
 
 

@@ -22,11 +22,11 @@ from etcdpy.cli import main
 from etcdpy.cli.serve import member_process
 from etcdpy.server.settings.config import FIELDS, Config
 from etcdpy.server.settings.flags.rotation import parse_rotation
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.originals import find_original
 from tests.harness.reference import as_plain, comparable
 
 ETCD = find_original("etcd")
-DEADLINE_S = 20.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -317,7 +317,9 @@ def test_the_default_host_is_an_address_or_none() -> None:
 )
 def test_closed_standard_streams_are_not_an_error(flag: str, redirection: str) -> None:
     command = f"exec {shlex.quote(sys.executable)} -m etcdpy {flag} {redirection}"
-    result = subprocess.run(["sh", "-c", command], capture_output=True, timeout=60, check=False)
+    result = subprocess.run(
+        ["sh", "-c", command], capture_output=True, timeout=DEADLINE_S, check=False
+    )
     assert result.returncode == 0
     assert b"Traceback" not in result.stderr
 
@@ -328,7 +330,7 @@ def test_a_failed_write_to_stdout_sets_the_exit_code() -> None:
             [sys.executable, "-m", "etcdpy", "--version"],
             stdout=full,
             stderr=subprocess.PIPE,
-            timeout=60,
+            timeout=DEADLINE_S,
             check=False,
         )
     assert (result.returncode, result.stderr) == (1, b"")

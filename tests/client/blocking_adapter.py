@@ -4,7 +4,9 @@ import asyncio
 import inspect
 import threading
 
-DEADLINE_S = 120.0
+from tests.harness.deadlines import scaled
+
+DEADLINE_S = scaled(120)
 
 
 class LoopRunner:
@@ -25,7 +27,7 @@ class LoopRunner:
 
         async def others():
             tasks = asyncio.all_tasks() - {asyncio.current_task()}
-            return (await asyncio.wait(tasks, timeout=5))[1] if tasks else set()
+            return (await asyncio.wait(tasks, timeout=scaled(5)))[1] if tasks else set()
 
         left = self.run(others())
         self.loop.call_soon_threadsafe(self.loop.stop)

@@ -10,6 +10,7 @@ import pytest
 
 import etcdpy
 from tests.client.blocking_adapter import Blocking, LoopRunner
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.plugin import kind, launch, member
 
 __all__ = ["kind", "launch", "member"]
@@ -44,7 +45,7 @@ def connect(request):
 
 @pytest.fixture
 def client(server, connect):
-    return connect(server.client_url, timeout=30)
+    return connect(server.client_url, timeout=DEADLINE_S)
 
 
 @pytest.fixture

@@ -7,9 +7,8 @@ from concurrent.futures import Future
 from contextlib import contextmanager, suppress
 from urllib.parse import urlsplit
 
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import wait_until
-
-WAIT_S = 30
 
 
 def in_background(function, *args, **kwargs):
@@ -32,7 +31,9 @@ def queue_of(client, name):
 
 
 def wait_for_queue(client, name, length):
-    wait_until(lambda: client.count_prefix(f"{name}/") == length, WAIT_S, f"{length} contenders")
+    wait_until(
+        lambda: client.count_prefix(f"{name}/") == length, DEADLINE_S, f"{length} contenders"
+    )
     return queue_of(client, name)
 
 

@@ -11,8 +11,8 @@ from etcdpy.client.admin import snapshot
 from etcdpy.http.grpc.methods import Method, RpcError
 from etcdpy.http.grpc.server import GrpcConfig
 from etcdpy.pb.messages.maintenance import SnapshotResponse
-from tests.client.contenders import WAIT_S
 from tests.harness.cluster import Cluster, wait_until_reconfigurable
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.originals import find_original
 from tests.harness.ports import free_port
 from tests.harness.process import wait_until
@@ -140,7 +140,7 @@ def test_an_alarm_is_listed_and_disarmed(launch, connect):
     for which in (None, alarm):
         with pytest.raises(etcdpy.NoSpaceError):
             client.put("a", "x" * 300_000)
-        wait_until(client.maintenance.alarms, WAIT_S, "the alarm")
+        wait_until(client.maintenance.alarms, DEADLINE_S, "the alarm")
         assert client.maintenance.alarms() == client.maintenance.disarm(which) == [alarm]
         assert client.maintenance.alarms() == []
 
@@ -210,5 +210,5 @@ def test_move_leader_finds_the_leader_and_a_learner_is_promoted(kind, connect, t
                 return False
             return True
 
-        wait_until(is_promoted, WAIT_S, "the promotion")
+        wait_until(is_promoted, DEADLINE_S, "the promotion")
         assert [one.is_learner for one in client.members.list()] == [False] * 3

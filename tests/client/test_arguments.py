@@ -21,8 +21,9 @@ from etcdpy.client.errors import error_of
 from etcdpy.http.grpc.client_call import Status
 from etcdpy.pb import errors
 from tests.client.argument_errors import check_errors
-from tests.client.contenders import WAIT_S, in_background
+from tests.client.contenders import in_background
 from tests.client.core.servers import Scripted, silent_address
+from tests.harness.deadlines import DEADLINE_S
 
 URL = "https://127.0.0.1:1"  # never dialled
 RESET = "stream terminated by RST_STREAM with error code:"
@@ -225,12 +226,12 @@ def test_a_write_that_is_interrupted_by_close_may_have_applied(connect):
 
     closing = SimpleQueue()  # the put can fail before the server's thread has stored the future
     with Closing() as server:
-        client = connect(server.address, timeout=WAIT_S)
+        client = connect(server.address, timeout=DEADLINE_S)
         for may_have_applied in (True, False):
             with pytest.raises(etcdpy.ClientClosedError) as error:
                 client.put("a", "1")
             assert error.value.may_have_applied is may_have_applied
-        closing.get(timeout=WAIT_S).result(WAIT_S)
+        closing.get(timeout=DEADLINE_S).result(DEADLINE_S)
 
 
 @pytest.mark.soak

@@ -15,9 +15,10 @@ import pytest
 
 import etcdpy
 from etcdpy.client.coordination.held_keys import HeldKeys
-from tests.client.contenders import WAIT_S, in_background, queue_of, revoke, stopped, wait_for_queue
+from tests.client.contenders import in_background, queue_of, revoke, stopped, wait_for_queue
 from tests.client.view_checker import ViewChecker
 from tests.harness.cluster import Cluster
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import wait_until
 
 pytestmark = pytest.mark.soak
@@ -61,8 +62,8 @@ def test_only_a_lease_that_is_not_renewed_is_lost(client, prefix):
     idle = client.lease(3, keep_alive=False, on_lost=lambda one: lost.put(one.id))
     client.put(prefix, "", lease=idle)
     revoke(client, revoked.id)
-    assert {lost.get(timeout=WAIT_S), lost.get(timeout=WAIT_S)} == {revoked.id, idle.id}
-    wait_until(lambda: client.get(prefix) is None, WAIT_S, "the expiry")
+    assert {lost.get(timeout=DEADLINE_S), lost.get(timeout=DEADLINE_S)} == {revoked.id, idle.id}
+    wait_until(lambda: client.get(prefix) is None, DEADLINE_S, "the expiry")
     assert not any(lease.is_lost for lease in (kept, twin, blocker))
 
 
@@ -70,7 +71,7 @@ def test_a_blocked_callback_delays_no_renewal(server):
     with etcdpy.Client(server.client_url) as client:
         kept, outcome = client.lease(3), SimpleQueue()
         revoke(client, client.lease(3, on_lost=lambda _: outcome.put(kept.wait_lost(4))).id)
-        assert outcome.get(timeout=WAIT_S) is False
+        assert outcome.get(timeout=DEADLINE_S) is False
 
 
 def test_a_lease_is_lost_at_its_deadline_while_the_loop_is_stalled(server):
@@ -91,13 +92,13 @@ def test_holder_and_waiter_learn_of_the_loss_while_the_server_hangs(launch, conn
     waiting = in_background(client.lock("a", ttl=3).acquire)
     wait_for_queue(client, "a", 2)
     with stopped(member):
-        assert lock.wait_lost(WAIT_S)
-        assert lost.wait(WAIT_S)
+        assert lock.wait_lost(DEADLINE_S)
+        assert lost.wait(DEADLINE_S)
         with pytest.raises(etcdpy.LeaseLostError):
             lock.release()
         with pytest.raises(etcdpy.LeaseLostError):
-            waiting.result(WAIT_S)
-    assert lock.acquire(timeout=WAIT_S)
+            waiting.result(DEADLINE_S)
+    assert lock.acquire(timeout=DEADLINE_S)
 
 
 def test_a_waiter_survives_a_restart_and_a_compaction(launch, connect):
@@ -113,12 +114,12 @@ def test_a_waiter_survives_a_restart_and_a_compaction(launch, connect):
     assert len(queue_of(client, "a")) == 2
     assert not waiting.done()
     first.release()
-    assert waiting.result(WAIT_S)
+    assert waiting.result(DEADLINE_S)
 
 
 @pytest.mark.parametrize("fault", [crashed, stopped])
 def test_holder_and_waiter_survive_the_loss_of_the_leader(kind, connect, tmp_path, fault):
-    with Cluster(kind, tmp_path, 3) as cluster:
+    with Cluster(kind, tmp_path, 3, steady=False) as cluster:
         leader = cluster.start().leader()
         client = connect([one.client_url for one in (leader, *cluster.followers())])
         first, second = client.lock("a", ttl=15), client.lock("a", ttl=15)
@@ -129,7 +130,7 @@ def test_holder_and_waiter_survive_the_loss_of_the_leader(kind, connect, tmp_pat
             assert not first.wait_lost(16)
             assert not waiting.done()
             first.release()
-            assert waiting.result(WAIT_S)
+            assert waiting.result(DEADLINE_S)
             second.release()
 
 
@@ -159,7 +160,7 @@ def test_a_release_during_an_outage_is_completed_afterwards(launch, connect):
         lock.release()
     assert not lock.is_held
     member.start()
-    assert lock.acquire(timeout=WAIT_S)
+    assert lock.acquire(timeout=DEADLINE_S)
 
 
 def test_a_holder_learns_of_a_deletion_that_its_watch_misses(client, prefix, monkeypatch):
@@ -167,7 +168,7 @@ def test_a_holder_learns_of_a_deletion_that_its_watch_misses(client, prefix, mon
     lock = client.lock(prefix, ttl=6)
     lock.acquire()
     client.delete(lock.key)
-    assert lock.wait_lost(WAIT_S)
+    assert lock.wait_lost(DEADLINE_S)
 
 
 class Write(NamedTuple):
@@ -268,9 +269,11 @@ def test_holders_never_exceed_their_count_under_faults(kind, connect, tmp_path, 
 
     def wait_for_progress():
         goals = [(group.writes, len(group.writes) + 10) for group in groups]
-        wait_until(lambda: all(len(one) >= goal for one, goal in goals), 2 * WAIT_S, "more writes")
+        wait_until(
+            lambda: all(len(one) >= goal for one, goal in goals), 2 * DEADLINE_S, "more writes"
+        )
 
-    with Cluster(kind, tmp_path, 3, links=True) as cluster:
+    with Cluster(kind, tmp_path, 3, links=True, steady=False) as cluster:
         urls = cluster.start().client_urls
         clients = [connect(one, timeout=2) for one in (*urls, urls, urls[::-1])]
         with ViewChecker(connect(urls), "/held/"):
@@ -285,7 +288,7 @@ def test_holders_never_exceed_their_count_under_faults(kind, connect, tmp_path, 
             finally:
                 is_over.set()
             for worker in workers:
-                worker.result(WAIT_S)
+                worker.result(DEADLINE_S)
             for client in clients:
                 client.close()
     record_property("tally", "; ".join(group.verify() for group in groups))

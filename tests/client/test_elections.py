@@ -3,12 +3,13 @@
 import pytest
 
 import etcdpy
-from tests.client.contenders import WAIT_S, in_background, revoke, wait_for_queue
+from tests.client.contenders import in_background, revoke, wait_for_queue
+from tests.harness.deadlines import DEADLINE_S
 
 
 def test_an_observer_sees_every_leader_and_value(client, prefix):
     first, second = client.election(prefix), client.election(prefix)
-    changes = first.observe(timeout=WAIT_S)
+    changes = first.observe(timeout=DEADLINE_S)
     assert first.leader() is next(changes) is None
     with first:
         assert first.campaign("a")
@@ -19,7 +20,7 @@ def test_an_observer_sees_every_leader_and_value(client, prefix):
         leader = second.leader()
         assert (leader.key, leader.create_revision) == (first.key, first.fencing_token)
         assert (first.is_leader, second.is_leader) == (True, False)
-    assert waiting.result(WAIT_S)
+    assert waiting.result(DEADLINE_S)
     assert (first.is_leader, second.is_leader) == (False, True)
     second.resign()
     second.resign()
@@ -31,7 +32,7 @@ def test_an_observer_sees_every_leader_and_value(client, prefix):
 def test_keys_deleted_together_give_no_leader_in_between(client, prefix):
     for key in "ab":
         client.put(f"{prefix}/{key}", key)
-    changes = client.election(prefix).observe(timeout=WAIT_S)
+    changes = client.election(prefix).observe(timeout=DEADLINE_S)
     assert next(changes).value == b"a"
     client.delete_prefix(prefix)
     assert next(changes) is None
@@ -39,7 +40,7 @@ def test_keys_deleted_together_give_no_leader_in_between(client, prefix):
 
 def test_an_observer_continues_after_a_compaction(client, prefix):
     election = client.election(prefix)
-    changes = election.observe(timeout=WAIT_S)
+    changes = election.observe(timeout=DEADLINE_S)
     assert next(changes) is None
     election.campaign("a")
     election.proclaim("b")
@@ -56,7 +57,7 @@ def test_an_observer_ends_at_its_timeout_and_with_its_client(client, prefix):
     waiting = in_background(next, changes)
     client.close()
     with pytest.raises(etcdpy.ClientClosedError):
-        waiting.result(WAIT_S)
+        waiting.result(DEADLINE_S)
 
 
 def test_only_the_current_leader_can_proclaim(client, prefix):

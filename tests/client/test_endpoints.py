@@ -13,9 +13,8 @@ from etcdpy.client.environment import arguments_from_env
 from etcdpy.http.grpc.endpoints import Endpoint
 from tests.cli.etcdctl.in_process import run
 from tests.harness.cluster import Cluster
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import wait_until
-
-WAIT_S = 60
 
 
 @pytest.fixture
@@ -132,17 +131,17 @@ def test_a_sync_does_not_disturb_a_watch(server, connect, prefix):
     client = connect(server.client_url.removeprefix("http://"))
     with client.watch(prefix) as watch:
         assert client.sync_endpoints() == client.endpoints == (server.client_url,)
-        assert client.put(prefix, "1").revision == watch.poll(WAIT_S).revision
+        assert client.put(prefix, "1").revision == watch.poll(DEADLINE_S).revision
 
 
 def test_the_background_sync_starts_with_the_first_call_and_ends_with_the_client(server, connect):
     client = connect(server.client_url.removeprefix("http://"), auto_sync_interval=3600)
     client.get("a")
-    wait_until(lambda: client.endpoints == (server.client_url,), WAIT_S, "the sync")
+    wait_until(lambda: client.endpoints == (server.client_url,), DEADLINE_S, "the sync")
     client.close()
     wait_until(
         lambda: all(one.name != "etcdpy endpoints" for one in threading.enumerate()),
-        WAIT_S,
+        DEADLINE_S,
         "the end of the thread",
     )
 
@@ -151,14 +150,14 @@ def test_the_background_sync_starts_with_the_first_call_and_ends_with_the_client
 def test_a_client_outlives_the_only_member_that_it_was_given(kind, connect, tmp_path):
     with Cluster(kind, tmp_path, 3, "--strict-reconfig-check=false").start() as cluster:
         leader, (first, other) = cluster.leader(), cluster.followers()
-        client = connect(first.client_url, auto_sync_interval=0.05, timeout=WAIT_S)
+        client = connect(first.client_url, auto_sync_interval=0.05, timeout=DEADLINE_S)
         with client.watch("a") as watch:
-            wait_until(lambda: len(client.endpoints) == 3, WAIT_S, "the first sync")
+            wait_until(lambda: len(client.endpoints) == 3, DEADLINE_S, "the first sync")
             admin = connect(leader.client_url)
             first.kill()
             admin.members.remove(
                 next(one for one in admin.members.list() if one.name == first.name)
             )
             rest = {leader.client_url, other.client_url}
-            wait_until(lambda: set(client.endpoints) == rest, WAIT_S, "the removal")
-            assert client.put("a", "1").revision == watch.poll(WAIT_S).revision
+            wait_until(lambda: set(client.endpoints) == rest, DEADLINE_S, "the removal")
+            assert client.put("a", "1").revision == watch.poll(DEADLINE_S).revision

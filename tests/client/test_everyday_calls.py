@@ -17,9 +17,8 @@ from etcdpy.client.core import paging
 from tests.client.argument_errors import check_errors
 from tests.client.core.servers import Scripted
 from tests.harness.cluster import Cluster
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import wait_until
-
-WAIT_S = 30
 
 
 def increment(value):
@@ -28,7 +27,7 @@ def increment(value):
 
 @pytest.fixture
 def other(server):
-    with etcdpy.Client(server.client_url, timeout=WAIT_S) as client:
+    with etcdpy.Client(server.client_url, timeout=DEADLINE_S) as client:
         yield client
 
 
@@ -88,7 +87,7 @@ def test_a_ttl_grants_a_lease_only_for_a_key_that_is_written(client, prefix):
 def test_a_key_with_a_ttl_expires_while_its_client_is_open(client, prefix):
     written = client.put(prefix, "1", ttl=1)
     with client.watch(prefix, start_revision=written.revision + 1) as watch:
-        assert watch.poll(WAIT_S).type == etcdpy.EventType.DELETE
+        assert watch.poll(DEADLINE_S).type == etcdpy.EventType.DELETE
 
 
 def test_concurrent_updates_are_each_applied_once(client, prefix):
@@ -142,7 +141,7 @@ def test_an_update_that_fails_writes_nothing(client, other, prefix, monkeypatch)
         return "ours"
 
     with pytest.raises(etcdpy.DeadlineExceededError, match="Nothing was written"):
-        client.update(prefix, conflict, timeout=WAIT_S)
+        client.update(prefix, conflict, timeout=DEADLINE_S)
     assert len(conflicts) == 3
     monkeypatch.undo()
     with pytest.raises(ZeroDivisionError):
@@ -273,7 +272,7 @@ def test_a_counter_has_each_acknowledged_update_once_across_crashes(kind, connec
 
     def wait_for_progress():
         goal = len(written) + 10
-        wait_until(lambda: len(written) >= goal, 2 * WAIT_S, "more updates")
+        wait_until(lambda: len(written) >= goal, 2 * DEADLINE_S, "more updates")
 
     with Cluster(kind, tmp_path, 3).start() as cluster, ThreadPoolExecutor(3) as threads:
         client = connect([member.client_url for member in cluster.running], timeout=3)
@@ -288,5 +287,5 @@ def test_a_counter_has_each_acknowledged_update_once_across_crashes(kind, connec
             is_done.set()
         for counter in counters:
             counter.result()
-        total = int(client.get("counter", timeout=WAIT_S).value)
+        total = int(client.get("counter", timeout=DEADLINE_S).value)
     assert len(set(written)) == len(written) <= total <= len(written) + sum(unknown)

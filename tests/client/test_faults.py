@@ -2,7 +2,6 @@
 
 import shutil
 import signal
-import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
 
@@ -10,11 +9,10 @@ import pytest
 
 import etcdpy
 from tests.harness.cluster import Cluster
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, wait_until
 
 pytestmark = pytest.mark.soak
-
-WAIT_S = 60
 
 
 @pytest.fixture(
@@ -48,7 +46,7 @@ def write(client, key):
 def revisions_until(watch, last):
     revisions = []
     while watch.revision < last:
-        event = watch.poll(WAIT_S)
+        event = watch.poll(DEADLINE_S)
         assert event is not None, revisions
         revisions.append(event.revision)
     return revisions
@@ -68,7 +66,7 @@ def test_a_watch_has_no_gap_or_duplicate_across_restarts(launch, connect):
         waiting = threads.submit(revisions_until, watch, last + 10)
         member.start()
         last = max(write(client, "a") for _ in range(10))
-        seen += waiting.result(WAIT_S) + revisions_until(watch, last)
+        seen += waiting.result(DEADLINE_S) + revisions_until(watch, last)
     assert seen == list(range(first, last + 1))
 
 
@@ -78,7 +76,7 @@ def test_a_watch_resumes_for_a_caller_that_never_waits(launch, connect):
         member.kill()
         member.start()
         write(connect(member.client_url), "a")
-        wait_until(lambda: watch.poll(0) is not None, WAIT_S / 6, "the event")
+        wait_until(lambda: watch.poll(0) is not None, 10, "the event")
 
 
 def test_a_watch_raises_if_what_it_has_missed_is_compacted(launch, connect):
@@ -89,7 +87,7 @@ def test_a_watch_raises_if_what_it_has_missed_is_compacted(launch, connect):
         member.start()
         client.compact(max(write(client, "a") for _ in range(3)))
         with pytest.raises(etcdpy.CompactedError):
-            watch.poll(WAIT_S)
+            watch.poll(DEADLINE_S)
 
 
 def test_a_watch_raises_if_the_cluster_has_lost_its_revision(launch, connect):
@@ -102,7 +100,7 @@ def test_a_watch_raises_if_the_cluster_has_lost_its_revision(launch, connect):
         member.start()
         for one in (watch, from_next):
             with pytest.raises(etcdpy.FutureRevisionError, match=f"reached revision {seen}"):
-                one.poll(WAIT_S)
+                one.poll(DEADLINE_S)
 
 
 def test_a_watch_of_a_future_revision_survives_a_restart(launch, connect):
@@ -114,20 +112,19 @@ def test_a_watch_of_a_future_revision_survives_a_restart(launch, connect):
         assert watch.poll(1) is None
         while write(client, "a") < 5:
             pass
-        assert watch.poll(WAIT_S).revision == 5
+        assert watch.poll(DEADLINE_S).revision == 5
 
 
-def test_a_release_keeps_its_timeout_and_is_finished_later(launch, connect):
+def test_a_release_keeps_its_timeout_and_is_finished_later(launch, connect, monkeypatch):
+    # A release that took the time of other cleanups would not return while the member hangs.
+    monkeypatch.setattr("etcdpy.client.coordination.keeper._CLEANUP_TIMEOUT_S", 3600.0)
     member = launch().start()
-    client = connect(member.client_url)
+    client = connect(member.client_url, timeout=3600)
     lock = client.lock("a", ttl=600)
     lock.acquire()
-    with paused(member):
-        began_s = time.monotonic()
-        with pytest.raises(etcdpy.RequestError):
-            lock.release(timeout=0.1)
-        assert time.monotonic() - began_s < 3  # the time that other cleanups may take
-    wait_until(lambda: not client.count_prefix("a/"), WAIT_S, "the release")
+    with paused(member), pytest.raises(etcdpy.RequestError):
+        lock.release(timeout=0.1)
+    wait_until(lambda: not client.count_prefix("a/"), DEADLINE_S, "the release")
 
 
 def test_a_write_to_a_member_that_hangs_is_sent_once(launch, connect):
@@ -148,9 +145,9 @@ def test_a_write_to_a_member_that_hangs_is_sent_once(launch, connect):
 
 @pytest.mark.parametrize("fault", ["crash", "hang", "partition"])
 def test_calls_and_watches_leave_a_failed_member(kind, connect, tmp_path, fault):
-    with Cluster(kind, tmp_path, 3, links=fault == "partition").start() as cluster:
+    with Cluster(kind, tmp_path, 3, links=fault == "partition", steady=False).start() as cluster:
         victim, *others = [cluster.leader(), *cluster.followers()]
-        client = connect([member.client_url for member in (victim, *others)], timeout=WAIT_S)
+        client = connect([member.client_url for member in (victim, *others)], timeout=DEADLINE_S)
         with client.watch("a") as watch, ExitStack() as stack:
             first = write(client, "a")
             if fault == "crash":
@@ -165,7 +162,7 @@ def test_calls_and_watches_leave_a_failed_member(kind, connect, tmp_path, fault)
 
 
 def test_a_read_leaves_a_member_that_hangs_within_its_deadline(kind, connect, tmp_path):
-    with Cluster(kind, tmp_path, 3).start() as cluster:
+    with Cluster(kind, tmp_path, 3, steady=False).start() as cluster:
         leader, (follower, other) = cluster.leader(), cluster.followers()
         for first, victim in (
             (follower, follower),

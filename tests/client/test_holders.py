@@ -7,7 +7,8 @@ from queue import SimpleQueue
 import pytest
 
 import etcdpy
-from tests.client.contenders import WAIT_S, in_background, revoke, wait_for_queue
+from tests.client.contenders import in_background, revoke, wait_for_queue
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import wait_until
 
 
@@ -20,10 +21,10 @@ def test_a_leader_whose_key_is_deleted_steps_down(client, prefix):
     leader, _ = wait_for_queue(client, prefix, 2)
     client.put(prefix, "attached", lease=leader.lease)
     client.delete(first.key)
-    assert waiting.result(WAIT_S)
-    assert first.wait_lost(WAIT_S)
-    assert lost.get(timeout=WAIT_S) is False
-    wait_until(lambda: client.get(prefix) is None, WAIT_S, "the deletion of the attached key")
+    assert waiting.result(DEADLINE_S)
+    assert first.wait_lost(DEADLINE_S)
+    assert lost.get(timeout=DEADLINE_S) is False
+    wait_until(lambda: client.get(prefix) is None, DEADLINE_S, "the deletion of the attached key")
     with pytest.raises(etcdpy.LeaseLostError, match=f"{leader.lease:x}"):
         first.resign()
     assert second.is_leader
@@ -37,11 +38,11 @@ def test_each_of_many_holders_learns_of_its_own_loss_despite_a_compaction(client
         lock.acquire()
     client.delete(locks[0].key)
     client.compact(max(client.put(prefix, "").revision for _ in range(2)), physical=True)
-    assert locks[0].wait_lost(WAIT_S)
+    assert locks[0].wait_lost(DEADLINE_S)
     locks[3].acquire()
     locks[1].release()
     revoke(client, client.get(locks[3].key).lease)
-    assert locks[3].wait_lost(WAIT_S)
+    assert locks[3].wait_lost(DEADLINE_S)
     assert [lock.is_lost for lock in locks] == [True, False, False, True]
 
 
@@ -95,14 +96,14 @@ def test_only_the_winning_thread_resigns(server, prefix):
     with etcdpy.Client(server.client_url) as client:
         with client.election(prefix) as election:
             election.campaign("a")
-            assert in_background(look).result(WAIT_S) == b"a"
-            in_background(lose).result(WAIT_S)
+            assert in_background(look).result(DEADLINE_S) == b"a"
+            in_background(lose).result(DEADLINE_S)
             assert election.is_leader
         assert election.leader() is None
         election.campaign("a")  # outside a block
-        in_background(lose).result(WAIT_S)
+        in_background(lose).result(DEADLINE_S)
         assert election.is_leader
-        in_background(election.resign).result(WAIT_S)  # a thread that is no rival may resign
+        in_background(election.resign).result(DEADLINE_S)  # a thread that is no rival may resign
         assert election.leader() is None
 
 
@@ -140,7 +141,7 @@ def test_a_timeout_names_the_key_that_is_in_the_way(client, prefix, caplog):
     client.delete(f"{prefix}/settings")
     assert lock.acquire()
     with pytest.raises(etcdpy.LockTimeoutError, match="shares this object"):
-        in_background(lock.acquire).result(WAIT_S)
+        in_background(lock.acquire).result(DEADLINE_S)
 
 
 def test_keys_attached_to_the_lease_end_with_the_acquisition(client, prefix):
@@ -173,4 +174,4 @@ def test_a_holder_in_a_namespace_learns_of_its_loss(server, connect, client, pre
     with pytest.raises(etcdpy.LockTimeoutError, match="held by another"):
         inner.lock("a").acquire(timeout=0)
     assert client.delete(prefix.encode() + lock.key).deleted == 1
-    assert lock.wait_lost(WAIT_S)
+    assert lock.wait_lost(DEADLINE_S)

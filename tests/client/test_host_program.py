@@ -16,9 +16,9 @@ from freezegun import freeze_time
 from pyfakefs.fake_filesystem_unittest import Patcher
 
 import etcdpy
-from tests.client.contenders import WAIT_S
 from tests.client.secure_members import files, mutual, secure  # noqa: F401 - fixtures
 from tests.harness.certificates import Authority
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.green_threads import GREEN
 from tests.harness.process import wait_until
 
@@ -194,7 +194,7 @@ async def cancel_others():
 
 def test_background_work_continues_after_the_host_cancels_all_tasks(server, prefix):
     async def main():
-        async with etcdpy.AsyncClient(server.client_url) as client, asyncio.timeout(WAIT_S):
+        async with etcdpy.AsyncClient(server.client_url) as client, asyncio.timeout(DEADLINE_S):
             changes, lost = asyncio.Queue(), asyncio.Queue()
             await client.view(prefix, on_change=lambda *_: changes.put_nowait(None))
             lease = await client.lease(60, on_lost=lost.put_nowait)
@@ -256,4 +256,4 @@ def test_a_client_can_be_closed_after_its_loop(server, client, prefix):
     command = [sys.executable, "-c", ABANDONED, server.client_url, prefix]
     result = subprocess.run(command, capture_output=True, text=True, check=False)
     assert (result.returncode, result.stderr) == (0, "")
-    wait_until(lambda: not list(client.get_prefix(prefix)), WAIT_S, "the lock's expiry")
+    wait_until(lambda: not list(client.get_prefix(prefix)), DEADLINE_S, "the lock's expiry")

@@ -10,7 +10,8 @@ import etcdpy
 from etcdpy.client.coordination import lease_state
 from etcdpy.client.core.leases import LeaseTimer
 from etcdpy.client.runtime import Latch
-from tests.client.contenders import WAIT_S, in_background, revoke
+from tests.client.contenders import in_background, revoke
+from tests.harness.deadlines import DEADLINE_S
 
 
 def test_leaving_the_block_revokes_the_lease_without_a_callback(client, prefix):
@@ -41,8 +42,8 @@ def test_a_revocation_wakes_waiters_and_calls_back(client, method, error):
     revoke(client, lease.id)
     with pytest.raises(error):
         getattr(lease, method)()
-    assert waiting.result(WAIT_S)
-    assert lost.get(timeout=WAIT_S) == lease.id
+    assert waiting.result(DEADLINE_S)
+    assert lost.get(timeout=DEADLINE_S) == lease.id
 
 
 def test_a_failing_callback_is_logged_and_the_next_one_runs(client, caplog):
@@ -52,7 +53,7 @@ def test_a_failing_callback_is_logged_and_the_next_one_runs(client, caplog):
         revoke(client, lease.id)
         with pytest.raises(etcdpy.LeaseLostError):
             lease.refresh()
-    assert called.wait(WAIT_S)
+    assert called.wait(DEADLINE_S)
     assert "ZeroDivisionError" in caplog.text
 
 
@@ -62,7 +63,7 @@ def test_closing_the_client_leaves_the_lease_for_another_to_attach(server, conne
     first.put(prefix, "", lease=lease)
     waiting = in_background(lease.wait_lost)
     first.close()
-    assert waiting.result(WAIT_S)
+    assert waiting.result(DEADLINE_S)
     assert not [one for one in threading.enumerate() if one.name.startswith("etcdpy lease")]
     for use in (lease.refresh, lease.revoke, lambda: first.lease(5), lambda: first.lock("a")):
         with pytest.raises(etcdpy.ClientClosedError):
@@ -102,7 +103,7 @@ def test_an_async_callback_is_awaited_and_can_close_the_client(server):
         await (await client.attach_lease(lease.id)).revoke()
         with pytest.raises(etcdpy.LeaseLostError):
             await lease.refresh()
-        await asyncio.wait_for(closed.wait(), WAIT_S)
+        await asyncio.wait_for(closed.wait(), DEADLINE_S)
 
     asyncio.run(main())
 

@@ -10,7 +10,8 @@ import pytest
 
 import etcdpy
 from etcdpy import Put
-from tests.client.contenders import WAIT_S, Relay, in_background, queue_of, revoke, wait_for_queue
+from tests.client.contenders import Relay, in_background, queue_of, revoke, wait_for_queue
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.interrupts import interrupted
 from tests.harness.originals import find_original
 
@@ -55,15 +56,15 @@ def test_waiters_acquire_in_order_even_if_one_gives_up(client, name, holder):
         queue = wait_for_queue(client, name, len(waits) + 1)
     revoke(client, queue[1].lease)
     with pytest.raises(etcdpy.LeaseLostError, match="while waiting"):
-        waits[0].result(WAIT_S)
+        waits[0].result(DEADLINE_S)
     assert not locks[0].is_held
     assert not client.lock(name).acquire(blocking=False)
     assert not waits[1].done()
     holder.release()
-    assert waits[1].result(WAIT_S)
+    assert waits[1].result(DEADLINE_S)
     assert not waits[2].done()
     locks[1].release()
-    assert waits[2].result(WAIT_S)
+    assert waits[2].result(DEADLINE_S)
 
 
 def test_a_waiter_whose_key_is_deleted_with_the_holders_does_not_acquire(client, name, holder):
@@ -71,7 +72,7 @@ def test_a_waiter_whose_key_is_deleted_with_the_holders_does_not_acquire(client,
     wait_for_queue(client, name, 2)
     client.delete_prefix(f"{name}/")
     with pytest.raises(etcdpy.LeaseLostError):
-        waiting.result(WAIT_S)
+        waiting.result(DEADLINE_S)
 
 
 def test_a_waiter_stops_waiting_when_its_lease_ends(client, name, holder):
@@ -79,7 +80,7 @@ def test_a_waiter_stops_waiting_when_its_lease_ends(client, name, holder):
     wait_for_queue(client, name, 2)
     revoke(client, next(one.lease for one in queue_of(client, name) if one.key != holder.key))
     with pytest.raises(etcdpy.LeaseLostError, match="while waiting"):
-        waiting.result(WAIT_S)
+        waiting.result(DEADLINE_S)
 
 
 def test_a_failed_attempt_leaves_no_key_or_lease(client, name, holder):
@@ -136,7 +137,7 @@ def test_repeated_cancellation_leaves_no_key(server, name, holder):
     async def main():
         async with (
             etcdpy.AsyncClient(server.client_url, user="a", password="b") as client,
-            asyncio.timeout(WAIT_S),
+            asyncio.timeout(DEADLINE_S),
         ):
             task = asyncio.create_task(client.lock(name, ttl=600).acquire())
             while await client.count_prefix(f"{name}/") < 2:
@@ -161,7 +162,7 @@ def test_leaving_the_block_reports_a_loss_but_hides_no_exception(client, name, d
     with pytest.raises(etcdpy.LeaseLostError, match="while it was held"), lock:
         lose()
     assert lock.is_lost
-    assert lost.get(timeout=WAIT_S)
+    assert lost.get(timeout=DEADLINE_S)
     with pytest.raises(KeyError) as caught, lock:  # noqa: PT012 - the block's exception is the subject
         assert not lock.is_lost
         lose()
@@ -180,7 +181,7 @@ def test_threads_or_tasks_that_share_an_object_take_turns(client, name):
                 assert tokens[-1] == lock.fencing_token
 
     for worker in [in_background(work) for _ in range(3)]:
-        worker.result(WAIT_S)
+        worker.result(DEADLINE_S)
     assert tokens == sorted(set(tokens))
 
 
@@ -208,7 +209,7 @@ def test_closing_the_client_releases_locks_and_ends_waits(server, connect, clien
     assert queue_of(client, name) == []
     for waiting in waits:
         with pytest.raises(etcdpy.ClientClosedError):
-            waiting.result(WAIT_S)
+            waiting.result(DEADLINE_S)
     with pytest.raises(etcdpy.LeaseLostError, match="client was closed"):
         lock.release()
 
@@ -272,13 +273,13 @@ def test_the_real_etcdctl_shares_the_queue(server, client, name, recipe):
             queue = wait_for_queue(client, name, 3)
             assert not output.done()
             first.release()
-            assert output.result(WAIT_S).strip() == queue[1].key == third.leader().key
+            assert output.result(DEADLINE_S).strip() == queue[1].key == third.leader().key
             assert not waiting.done()
         finally:
             second.terminate()
         second.stdout.read()  # closing the pipe before its last line would kill it with SIGPIPE
     assert second.returncode == 0
-    assert waiting.result(WAIT_S)
+    assert waiting.result(DEADLINE_S)
 
 
 @pytest.mark.live
@@ -293,15 +294,15 @@ def test_the_real_etcdctl_observes_deposes_and_blocks_an_election(server, client
     ) as listener:
         try:
             lines = in_background(lambda: [listener.stdout.readline().strip() for _ in range(2)])
-            assert lines.result(WAIT_S) == [election.key, b"python"]
+            assert lines.result(DEADLINE_S) == [election.key, b"python"]
         finally:
             listener.terminate()
     with subprocess.Popen([*etcdctl, "elect", name, "go"], stdout=subprocess.PIPE) as rival:
         try:
             _, key = wait_for_queue(client, name, 2)
             subprocess.run([*etcdctl, "del", election.key], check=True, capture_output=True)
-            assert in_background(rival.stdout.readline).result(WAIT_S).strip() == key.key
-            assert election.wait_lost(WAIT_S)
+            assert in_background(rival.stdout.readline).result(DEADLINE_S).strip() == key.key
+            assert election.wait_lost(DEADLINE_S)
             assert election.leader().value == b"go"
             with pytest.raises(etcdpy.LockTimeoutError, match=f"by another .*{key.key.decode()}"):
                 client.lock(name).acquire(timeout=0)

@@ -5,7 +5,8 @@ import pytest
 import etcdpy
 from etcdpy import Delete, Get, Key, Put, Txn
 from etcdpy.client.core import paging
-from tests.client.contenders import WAIT_S, in_background
+from tests.client.contenders import in_background
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import wait_until
 
 
@@ -19,7 +20,7 @@ def inner(server, connect, client, prefix):
     neighbours = [prefix[:-1], prefix, prefix[:-1] + "0", "a"]
     client.txn(success=[Put(key, "outside") for key in neighbours])
     before = client.txn(success=map(Get, neighbours)).kvs
-    yield connect(server.client_url, timeout=WAIT_S, namespace=prefix)
+    yield connect(server.client_url, timeout=DEADLINE_S, namespace=prefix)
     assert client.txn(success=map(Get, neighbours)).kvs == before
 
 
@@ -59,8 +60,8 @@ def test_watches_stay_in_the_namespace(inner, client, prefix):
         client.put(prefix[:-1] + "1", "outside")
         inner.put("a", "1")
         inner.delete("a")
-        put, delete = everything.poll(WAIT_S), everything.poll(WAIT_S)
-        assert keys_of([put, delete, delete.prev_kv, one.poll(WAIT_S)]) == [b"a"] * 4
+        put, delete = everything.poll(DEADLINE_S), everything.poll(DEADLINE_S)
+        assert keys_of([put, delete, delete.prev_kv, one.poll(DEADLINE_S)]) == [b"a"] * 4
 
 
 def test_a_lease_lists_only_its_keys_in_the_namespace(inner, client, prefix):
@@ -78,14 +79,14 @@ def test_a_lock_is_shared_with_a_client_that_uses_the_full_name(inner, client, p
         assert lock.key.startswith(b"lock/")
         assert inner.txn(compare=[lock.guard])
         waiting = in_background(waiter.acquire)
-        wait_until(lambda: client.count_prefix(prefix + "lock/") == 2, WAIT_S, "the waiter")
-    assert waiting.result(WAIT_S)
+        wait_until(lambda: client.count_prefix(prefix + "lock/") == 2, DEADLINE_S, "the waiter")
+    assert waiting.result(DEADLINE_S)
     waiter.release()
 
 
 def test_an_election_is_observed_in_the_namespace(inner, client, prefix):
     with client.election(prefix + "leader") as outer:
-        leaders = inner.election("leader").observe(timeout=WAIT_S)
+        leaders = inner.election("leader").observe(timeout=DEADLINE_S)
         assert next(leaders) is None
         outer.campaign("1")
         assert next(leaders).key == outer.leader().key.removeprefix(prefix.encode())
@@ -101,7 +102,7 @@ def test_a_view_stays_in_the_namespace(inner, client, prefix):
     with inner.view("") as view:
         client.put(prefix[:-1] + "1", "outside")
         last = inner.put("b", "2").revision
-        wait_until(lambda: view.revision >= last, WAIT_S, "the view")
+        wait_until(lambda: view.revision >= last, DEADLINE_S, "the view")
         assert {key: kv.key for key, kv in view.items()} == {b"a": b"a", b"b": b"b"}
 
 
@@ -111,4 +112,4 @@ def test_a_holder_in_the_namespace_learns_that_its_key_was_deleted(inner, client
     with client.semaphore(prefix + "slots", 2):
         assert not inner.semaphore("slots", 2).acquire(blocking=False)
     assert client.delete(prefix.encode() + slot.key)
-    assert slot.wait_lost(WAIT_S)
+    assert slot.wait_lost(DEADLINE_S)

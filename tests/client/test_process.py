@@ -15,7 +15,8 @@ import etcdpy
 from etcdpy.client import watch_state
 from etcdpy.client.core import pool
 from etcdpy.client.core.sockets import SocketConnection
-from tests.client.contenders import WAIT_S, in_background, revoke
+from tests.client.contenders import in_background, revoke
+from tests.harness.deadlines import DEADLINE_S
 
 
 def descriptors_count():
@@ -31,9 +32,9 @@ def test_a_blocking_watch_takes_one_descriptor(server, prefix):
         assert descriptors_count() <= before + len(watches)
         for watch, wait in zip(watches[::2], waits[::2], strict=True):
             watch.close()  # which must not disturb the others
-            assert wait.result(WAIT_S) is None
+            assert wait.result(DEADLINE_S) is None
         client.put(prefix, "1")
-        assert [wait.result(WAIT_S).value for wait in waits[1::2]] == [b"1"] * 10
+        assert [wait.result(DEADLINE_S).value for wait in waits[1::2]] == [b"1"] * 10
 
 
 @pytest.mark.filterwarnings("ignore::ResourceWarning")
@@ -69,9 +70,9 @@ def test_an_exception_from_a_signal_handler_loses_no_event(
         else:
             monkeypatch.setattr(watch_state, "decode_event", interrupt)
         with pytest.raises(kind_of_error):
-            watch.poll(WAIT_S)
+            watch.poll(DEADLINE_S)
         client.put(prefix, "2")
-        assert [watch.poll(WAIT_S).value for _ in range(2)] == [b"1", b"2"]
+        assert [watch.poll(DEADLINE_S).value for _ in range(2)] == [b"1", b"2"]
 
 
 @pytest.mark.filterwarnings("ignore::ResourceWarning")
@@ -136,7 +137,7 @@ def test_a_lock_is_lost_after_a_system_suspend_beyond_its_ttl(client, prefix, su
     suspend(601)
     assert (lock.is_held, lock.is_lost, longer.is_lost) == (False, True, False)
     client.lease(5)  # the renewals wake up for it
-    lost.get(timeout=WAIT_S)
+    lost.get(timeout=DEADLINE_S)
     assert not client.lease(60).is_lost
 
 
@@ -148,7 +149,7 @@ def test_a_callback_that_exits_does_not_end_the_callbacks(server):
             revoke(client, lease.id)
             with pytest.raises(etcdpy.LeaseLostError):
                 lease.refresh()
-            assert lost.get(timeout=WAIT_S) == number
+            assert lost.get(timeout=DEADLINE_S) == number
 
 
 def test_a_callback_that_awaits_a_cancelled_task_does_not_end_the_callbacks(server):
@@ -161,7 +162,7 @@ def test_a_callback_that_awaits_a_cancelled_task_does_not_end_the_callbacks(serv
             lost.put_nowait(lease)
             await work
 
-        async with etcdpy.AsyncClient(server.client_url) as client, asyncio.timeout(WAIT_S):
+        async with etcdpy.AsyncClient(server.client_url) as client, asyncio.timeout(DEADLINE_S):
             for _ in range(2):
                 lease = await client.lease(60, on_lost=stop_work)
                 await (await client.attach_lease(lease.id, keep_alive=False)).revoke()

@@ -15,9 +15,8 @@ import etcdpy
 from etcdpy import Delete, EventType, Get, Key, KeyValue, Put, Txn
 from etcdpy.client.core import paging
 from etcdpy.http.grpc.client import BATCH_REQUESTS_MAX
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import wait_until
-
-WAIT_S = 30
 
 
 def fill(client, prefix, count, value="v"):
@@ -236,7 +235,9 @@ def test_a_watch_stays_usable_after_a_timeout(client, prefix):
         assert watch.poll(0) is None
         assert watch.poll(0.01) is None
         client.put(prefix, "1")
-        wait_until(lambda: watch.poll(0) is not None, WAIT_S, "the event, without waiting in poll")
+        wait_until(
+            lambda: watch.poll(0) is not None, DEADLINE_S, "the event, without waiting in poll"
+        )
 
 
 def test_a_watch_raises_when_its_history_is_compacted(client, prefix):
@@ -259,7 +260,7 @@ def wait_until_busy(watch, waiting):
             return "already waiting" in str(error)
         return waiting.done()
 
-    wait_until(is_busy, WAIT_S, "the first consumer")
+    wait_until(is_busy, DEADLINE_S, "the first consumer")
 
 
 def consume(watch):
@@ -275,7 +276,7 @@ def test_closing_a_watch_ends_its_iteration_in_another_thread(client, prefix):
         waiting = threads.submit(consume, watch)
         wait_until_busy(watch, waiting)
         watch.close()
-        assert waiting.result(WAIT_S) == []
+        assert waiting.result(DEADLINE_S) == []
     with pytest.raises(etcdpy.ClientClosedError, match="the watch is closed"):
         watch.poll(0)
 
@@ -286,15 +287,15 @@ def test_closing_the_client_interrupts_its_watches(client, prefix):
         wait_until_busy(watch, waiting)
         client.close()
         with pytest.raises(etcdpy.ClientClosedError, match="the client is closed"):
-            waiting.result(WAIT_S)
+            waiting.result(DEADLINE_S)
 
 
 def test_a_dropped_watch_is_cancelled(server, client, prefix):
-    wait_until(lambda: watchers_count(server) == 0, WAIT_S, "the end of earlier watches")
+    wait_until(lambda: watchers_count(server) == 0, DEADLINE_S, "the end of earlier watches")
     watch = client.watch(prefix)
     assert watchers_count(server) == 1
     del watch
-    wait_until(lambda: watchers_count(server) == 0, WAIT_S, "the end of the watch")
+    wait_until(lambda: watchers_count(server) == 0, DEADLINE_S, "the end of the watch")
 
 
 @pytest.mark.soak
@@ -307,7 +308,7 @@ def test_a_slow_consumer_holds_back_only_its_own_watch(client, prefix):
         try:
             revisions = [client.put(prefix, value).revision for _ in range(count)]
             revisions.append(client.put(prefix + "last", "").revision)
-            assert fast.poll(WAIT_S).revision == revisions[-1]
+            assert fast.poll(DEADLINE_S).revision == revisions[-1]
             gc.collect()
             assert tracemalloc.get_traced_memory()[0] < 16_000_000
         finally:

@@ -9,12 +9,11 @@ import pytest
 import etcdpy
 from tests.client.secure_members import enable_auth, files, mutual, secure
 from tests.harness.certificates import Authority
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import wait_until
 from tests.harness.secure import SecureMember
 
 __all__ = ["files", "mutual", "secure"]
-
-WAIT_S = 30
 
 
 def test_a_client_with_a_certificate_and_a_password_is_served(secure, connect, files, mutual):
@@ -122,7 +121,7 @@ def test_the_client_logs_in_again_when_its_token_has_expired(launch, connect):
                 probe.get("a")
                 return credentials.metadata != token
 
-            wait_until(is_replaced, WAIT_S * 2, "the expiry of a token")
+            wait_until(is_replaced, DEADLINE_S * 2, "the expiry of a token")
 
     client.put("a", "1")
     wait_for_expiry()
@@ -132,4 +131,4 @@ def test_the_client_logs_in_again_when_its_token_has_expired(launch, connect):
         member.kill()  # a restart also invalidates all tokens
         member.start()
         client.put("a", "3")
-        assert watch.poll(WAIT_S).kv.version == 3
+        assert watch.poll(DEADLINE_S).kv.version == 3

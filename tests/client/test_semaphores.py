@@ -3,7 +3,8 @@
 import pytest
 
 import etcdpy
-from tests.client.contenders import WAIT_S, in_background, wait_for_queue
+from tests.client.contenders import in_background, wait_for_queue
+from tests.harness.deadlines import DEADLINE_S
 
 
 def test_waiters_take_any_freed_slot_in_order(client, prefix):
@@ -16,16 +17,16 @@ def test_waiters_take_any_freed_slot_in_order(client, prefix):
         waits.append(in_background(slot.acquire))
         wait_for_queue(client, prefix, 3 + len(waits))
     slots[1].release()
-    assert waits[0].result(WAIT_S)
+    assert waits[0].result(DEADLINE_S)
     assert [slot.is_held for slot in slots] == [True, False, True, True, False, False]
     guard = slots[0].guard
     client.delete(slots[0].key)
-    assert waits[1].result(WAIT_S)
-    assert slots[0].wait_lost(WAIT_S)
+    assert waits[1].result(DEADLINE_S)
+    assert slots[0].wait_lost(DEADLINE_S)
     assert not client.txn(compare=[guard])
     assert [slot.is_held for slot in slots] == [False, False, True, True, True, False]
     slots[4].release()
-    assert waits[2].result(WAIT_S)
+    assert waits[2].result(DEADLINE_S)
     assert slots[2].fencing_token < slots[3].fencing_token < slots[5].fencing_token
 
 

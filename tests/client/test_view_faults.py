@@ -11,8 +11,9 @@ import etcdpy
 from etcdpy import Delete, EventType, Put
 from etcdpy.client.paged_read import PagedRead
 from tests.client.contenders import stopped
-from tests.client.view_checker import WAIT_S, ViewChecker, unwrapped
+from tests.client.view_checker import ViewChecker, unwrapped
 from tests.harness.cluster import Cluster
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import wait_until
 
 pytestmark = pytest.mark.soak
@@ -28,11 +29,11 @@ class HeldCallback:
     def __call__(self, view, events):
         self._calls.put([(one.type, one.key, one.value) for one in events])
         if isinstance(view, etcdpy.AsyncView):
-            return asyncio.to_thread(self.released.wait, WAIT_S)
-        return self.released.wait(WAIT_S)
+            return asyncio.to_thread(self.released.wait, DEADLINE_S)
+        return self.released.wait(DEADLINE_S)
 
     def next(self):
-        return self._calls.get(timeout=WAIT_S)
+        return self._calls.get(timeout=DEADLINE_S)
 
 
 def test_a_view_reports_the_net_changes_after_an_outage_and_a_compaction(launch, connect):
@@ -110,17 +111,17 @@ def test_a_view_stays_stale_until_it_is_permitted_again(launch, connect, caplog)
         root.auth.revoke_role("app", "app")
         member.kill()
         member.start()
-        wait_until(lambda: "permission denied" in caplog.text, WAIT_S, "the warning")
+        wait_until(lambda: "permission denied" in caplog.text, DEADLINE_S, "the warning")
         assert view.is_stale
         root.put("a/1", "")
         root.auth.grant_role("app", "app")
-        wait_until(lambda: "a/1" in view and not view.is_stale, WAIT_S, "the recovery")
+        wait_until(lambda: "a/1" in view and not view.is_stale, DEADLINE_S, "the recovery")
 
 
 def test_watches_and_views_notice_a_crash_a_hang_and_a_lost_leader(kind, connect, tmp_path, caplog):
-    with Cluster(kind, tmp_path, 2) as cluster:
+    with Cluster(kind, tmp_path, 2, steady=False) as cluster:
         member, other = cluster.start().members
-        client = connect(member.client_url, timeout=WAIT_S)
+        client = connect(member.client_url, timeout=DEADLINE_S)
         checker, watch = ViewChecker(client, "a/"), client.watch("b")
 
         def wait_for(is_connected):
@@ -128,7 +129,7 @@ def test_watches_and_views_notice_a_crash_a_hang_and_a_lost_leader(kind, connect
                 assert watch.poll(0.05) is None
                 return watch.is_connected == is_connected != checker.view.is_stale
 
-            wait_until(is_reported, WAIT_S, f"is_connected={is_connected}")
+            wait_until(is_reported, DEADLINE_S, f"is_connected={is_connected}")
 
         assert watch.is_connected
         for victim in (other, member):
@@ -158,6 +159,6 @@ def test_a_view_recovers_from_a_compaction_during_a_slow_callback(launch, connec
             writer.put("a/1", bytes(64 << 10))
         writer.compact(last := writer.put("a/2", "").revision, physical=True)
     callback.released.set()
-    wait_until(lambda: view.revision == last and not view.is_stale, WAIT_S, "the recovery")
+    wait_until(lambda: view.revision == last and not view.is_stale, DEADLINE_S, "the recovery")
     assert list(view) == [b"a/1", b"a/2"]
     assert "have been compacted" in caplog.text

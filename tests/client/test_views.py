@@ -11,7 +11,8 @@ import pytest
 import etcdpy
 from etcdpy import Delete, EventType, Put
 from etcdpy.client.view_state import ViewState
-from tests.client.view_checker import WAIT_S, ViewChecker, unwrapped
+from tests.client.view_checker import ViewChecker, unwrapped
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import wait_until
 
 
@@ -28,12 +29,12 @@ def test_a_view_is_a_read_only_mapping_that_reports_each_revision(client, prefix
         assert not view.is_stale
         with pytest.raises(TypeError):
             view[a] = old_b
-        caller, events = calls.get(timeout=WAIT_S)
+        caller, events = calls.get(timeout=DEADLINE_S)
         assert caller is view
         assert events == tuple(etcdpy.Event(EventType.PUT, kv, None) for kv in (old_b, old_c))
 
         revision = client.txn(success=[Put(a, "3"), Put(b, "4"), Delete(c)]).revision
-        assert [(one.type, one.key, one.prev_kv) for one in calls.get(timeout=WAIT_S)[1]] == [
+        assert [(one.type, one.key, one.prev_kv) for one in calls.get(timeout=DEADLINE_S)[1]] == [
             (EventType.PUT, a, None),
             (EventType.PUT, b, old_b),
             (EventType.DELETE, c, old_c),
@@ -71,8 +72,8 @@ def test_a_callback_may_fail_or_close_the_view(client, prefix, caplog):
 
     view = client.view(prefix, on_change=on_change)
     client.put(prefix + "a", "")
-    assert [calls.get(timeout=WAIT_S) for _ in range(2)] == [0, 1]
-    wait_until(lambda: view.is_stale, WAIT_S, "the end of the view")
+    assert [calls.get(timeout=DEADLINE_S) for _ in range(2)] == [0, 1]
+    wait_until(lambda: view.is_stale, DEADLINE_S, "the end of the view")
     assert "a bug in the application" in caplog.text
 
 
@@ -139,7 +140,7 @@ async def main():
 asyncio.run(main())
 """
     result = subprocess.run(
-        [sys.executable, "-c", program], capture_output=True, timeout=WAIT_S, check=True
+        [sys.executable, "-c", program], capture_output=True, timeout=DEADLINE_S, check=True
     )
     assert result.stdout == b"True 0\nFalse 1\n"
     assert result.stderr.count(b"create the AsyncClient after the fork") == 1
@@ -165,4 +166,4 @@ def test_a_client_forgets_the_worker_of_a_closed_view(client, prefix):
 
     with client.view(prefix):
         (first,) = workers()
-    wait_until(is_forgotten, WAIT_S, "the first view's worker to be dropped")
+    wait_until(is_forgotten, DEADLINE_S, "the first view's worker to be dropped")

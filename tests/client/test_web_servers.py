@@ -16,7 +16,7 @@ from queue import SimpleQueue
 import pytest
 
 import etcdpy
-from tests.client.contenders import WAIT_S
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, Member, wait_until
 
 PRELUDE = """
@@ -210,7 +210,7 @@ in_child(lambda: [client.close()])
 
 @pytest.fixture
 def blocking(server):
-    with etcdpy.Client(server.client_url, timeout=WAIT_S) as client:
+    with etcdpy.Client(server.client_url, timeout=DEADLINE_S) as client:
         yield client
 
 
@@ -222,12 +222,12 @@ def test_requests_take_turns_at_a_lock_on_one_pooled_thread(blocking, prefix):
             pool.submit(Context().run, lock.acquire, timeout=0.01).result()
         second = pool.submit(Context().run, lock.acquire)
         lock.release()
-        assert second.result(WAIT_S)
+        assert second.result(DEADLINE_S)
 
 
 def test_a_blocking_lock_does_not_wait_for_another_task_of_its_own_loop(blocking, prefix):
     async def request():
-        lock.acquire(timeout=WAIT_S)
+        lock.acquire(timeout=DEADLINE_S)
 
     async def main():
         await asyncio.create_task(request())
@@ -259,7 +259,7 @@ def test_only_the_winners_dependency_resigns_on_any_pooled_thread(blocking, pref
 
 
 def wait_for_threads_to_end(before):
-    wait_until(lambda: set(threading.enumerate()) <= before, WAIT_S, "the end of the threads")
+    wait_until(lambda: set(threading.enumerate()) <= before, DEADLINE_S, "the end of the threads")
 
 
 def test_a_view_that_is_dropped_ends_unless_it_has_a_callback(blocking, prefix):
@@ -271,12 +271,12 @@ def test_a_view_that_is_dropped_ends_unless_it_has_a_callback(blocking, prefix):
     gc.collect()
     wait_for_threads_to_end(before)
     blocking.put(prefix, "1")
-    assert [changes.get(timeout=WAIT_S) for _ in range(2)] == [0, 1]
+    assert [changes.get(timeout=DEADLINE_S) for _ in range(2)] == [0, 1]
 
 
 def test_an_async_client_keeps_no_task_for_what_a_request_has_used(server, prefix):
     async def main():
-        async with etcdpy.AsyncClient(server.client_url) as client, asyncio.timeout(WAIT_S):
+        async with etcdpy.AsyncClient(server.client_url) as client, asyncio.timeout(DEADLINE_S):
             async with client.lock(prefix, ttl=600, on_lost=print):
                 assert len(await client.view(prefix)) == 1
             while tasks := asyncio.all_tasks() - {asyncio.current_task()}:
@@ -301,7 +301,7 @@ def test_the_threads_start_again_for_a_later_lock(blocking, prefix):
         lock.acquire()
         assert "etcdpy lease renewals" in {one.name for one in set(threading.enumerate()) - before}
         blocking.delete(lock.key)
-        assert lost.get(timeout=WAIT_S) is lock
+        assert lost.get(timeout=DEADLINE_S) is lock
         with pytest.raises(etcdpy.LeaseLostError):
             lock.release()
         wait_for_threads_to_end(before)

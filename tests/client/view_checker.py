@@ -5,9 +5,8 @@ from contextlib import suppress
 
 import etcdpy
 from tests.client.blocking_adapter import Blocking
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import wait_until
-
-WAIT_S = 60
 
 
 def unwrapped(view):
@@ -28,7 +27,7 @@ class ViewChecker:
         self._replayed = {}  # what a program knows from the events alone
         self._mismatches = []
         self._is_over = threading.Event()
-        self._handle = client.view(prefix, on_change=self._on_change, timeout=WAIT_S)
+        self._handle = client.view(prefix, on_change=self._on_change, timeout=DEADLINE_S)
         self.view = unwrapped(self._handle)
         self._sampler = threading.Thread(target=self._sample, daemon=True)
         self._sampler.start()
@@ -44,7 +43,9 @@ class ViewChecker:
     def verify(self):
         """Close the view, and return the number of snapshots that were compared."""
         try:
-            wait_until(self._has_caught_up, WAIT_S, "the view and its events to match the store")
+            wait_until(
+                self._has_caught_up, DEADLINE_S, "the view and its events to match the store"
+            )
         finally:
             self._is_over.set()
             self._sampler.join()
@@ -61,7 +62,7 @@ class ViewChecker:
         return not self.view.is_stale and self._read(None) == self.view.snapshot() == self._replayed
 
     def _read(self, revision):
-        listing = self._client.get_prefix(self._prefix, revision=revision, timeout=WAIT_S)
+        listing = self._client.get_prefix(self._prefix, revision=revision, timeout=DEADLINE_S)
         return {kv.key: kv for kv in listing}
 
     def _record(self, view):

@@ -204,7 +204,7 @@ def running_clusters(directory: Path, *options: str, links: bool = False) -> Ite
     The timers keep their defaults, because shorter ones cause spurious elections under load.
     """
     with (
-        Cluster(Kind.ETCDPY, directory / "etcdpy", 3, *options, links=links) as ours,
+        Cluster(Kind.ETCDPY, directory / "etcdpy", 3, *options, links=links, steady=False) as ours,
         Cluster(Kind.ETCD, directory / "etcd", 3, *options, links=links) as theirs,
     ):
         sides = Sides(Side(ours), Side(theirs))

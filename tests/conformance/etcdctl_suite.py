@@ -17,12 +17,12 @@ from typing import Any
 import psutil
 import pytest
 
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.originals import find_original
 from tests.harness.process import Kind, Launcher, Member, tied_to_parent, wait_until
 from tests.harness.reference import Trait, lacks
 
 ETCDCTL = find_original("etcdctl")
-DEADLINE_S = 20.0
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Launcher, Member, wait_until
 
 etcd = pytest.importorskip("etcd", reason="python-etcd is not installed")
-DEADLINE_S = 60.0
 
 
 def connect(member: Member, **options: Any) -> Any:

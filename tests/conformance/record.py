@@ -16,6 +16,7 @@ from pathlib import Path
 from tests.conformance import transcript
 from tests.conformance.replay import Player
 from tests.conformance.transcript import Scenarios, Step
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, Member, wait_until
 
 FRESH_INDEX = 3
@@ -37,7 +38,9 @@ def start_fresh(member: Member) -> Member:
     """Start a new member, and wait until it has applied its bootstrap writes."""
     member.start()
     wait_until(
-        lambda: member.request("GET", "/v2/keys/").index >= FRESH_INDEX, 10.0, "the first index"
+        lambda: member.request("GET", "/v2/keys/").index >= FRESH_INDEX,
+        DEADLINE_S,
+        "the first index",
     )
     return member
 

@@ -11,7 +11,8 @@ from typing import Any
 
 from tests.conformance import normalising
 from tests.conformance.transcript import Step
-from tests.harness.raw_http import DEADLINE_S, Head, Wire, WireError
+from tests.harness.deadlines import DEADLINE_S
+from tests.harness.raw_http import Head, Wire, WireError
 
 #: A watch that is silent for this long has no more events. A short time is enough, because watchers
 #: are notified before the writer gets its response.

@@ -15,14 +15,13 @@ from tests.conformance.attacks import BOB, HIDDEN, SECRET
 from tests.conformance.auth_sides import ROOT, Request, authorization, compare_responses, put
 from tests.conformance.side_by_side import Pair, normal, running_pair
 from tests.harness.client import Connection
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, Launcher, Member
 from tests.harness.raw_http import FORM_HEAD, connect, exchange, request
 from tests.harness.reference import Trait, lacks
 
 pytest_plugins = ("tests.harness.plugin",)
 pytestmark = pytest.mark.live
-
-DEADLINE_S = 20.0
 
 
 @pytest.fixture(scope="module")

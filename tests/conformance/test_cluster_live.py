@@ -34,6 +34,7 @@ from tests.conformance.cluster_side_by_side import (
 )
 from tests.harness.client import Connection
 from tests.harness.cluster import Cluster, wait_until_reconfigurable
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.link_proxy import Cut
 from tests.harness.process import Kind, wait_until
 from tests.harness.raw_http import request
@@ -277,7 +278,7 @@ def _leader_id(side: Side) -> str | None:
 def test_no_member_is_added_until_all_have_been_connected_for_five_seconds(tmp_path: Path) -> None:
     responses = []
     for kind in (Kind.ETCDPY, Kind.ETCD):  # in turn, or the other's start would use up that time
-        with Cluster(kind, tmp_path / kind.name, 3) as cluster:
+        with Cluster(kind, tmp_path / kind.name, 3, steady=False) as cluster:
             side = Side(start_fresh(cluster))
             side.assign_aliases()
             responses.append(side.ask("leader", "POST", MEMBERS, peers=ELSEWHERE))
@@ -367,7 +368,7 @@ def test_without_the_strict_check_members_are_added_at_once(tmp_path: Path) -> N
         for number in (1, 2):
             # A new member's ID depends on the current second, so both requests must fall into the
             # same one.
-            wait_until(lambda: time.time() % 1 < 0.1, 5.0, "the start of a second")
+            wait_until(lambda: time.time() % 1 < 0.1, DEADLINE_S, "the start of a second")
             response = sides.ask(
                 "a", "POST", MEMBERS, peers=[f"http://127.0.0.1:{number}", f"http://[::1]:{number}"]
             )

@@ -22,6 +22,7 @@ from etcdpy.server.settings.flags.ignored import NO_EFFECT_FLAGS
 from etcdpy.server.settings.sources import IGNORED_FLAGS
 from tests.conformance.normalising import of_any_release
 from tests.harness.client import Connection
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.ports import free_port
 from tests.harness.process import (
     AS_3_5,
@@ -36,7 +37,6 @@ from tests.harness.process import (
 from tests.harness.reference import Trait, as_plain, comparable, lacks
 from tests.server.settings.etcd_files import ETCD_SAMPLE
 
-DEADLINE_S = 30.0
 SPEC = ROOT / "docs/internals/spec" / "v2" / "config.md"
 #: Flags that only etcdpy has.
 OWN = {

@@ -9,6 +9,7 @@ from urllib.parse import quote
 
 import pytest
 
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.originals import find_original
 from tests.harness.process import ROOT, Launcher, Member
 
@@ -16,7 +17,6 @@ pytest_plugins = ("tests.harness.plugin",)
 pytestmark = pytest.mark.etcd_3_4
 
 BACKUP = ROOT / "docs/guides/back-up.md"
-DEADLINE_S = 30
 
 
 def put(member: Member, key: str, **form: str) -> None:

@@ -16,6 +16,7 @@ import pytest
 
 from tests.harness.certificates import SERVER_AUTH, Authority
 from tests.harness.client import Connection
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.discovery import DOMAIN, DiscoveryMember
 from tests.harness.dns import NameServer
 from tests.harness.ports import free_port
@@ -27,8 +28,6 @@ pytestmark = pytest.mark.live
 KEYS = "/v2/keys"
 SIZE = 3
 EXIT = "--discovery-fallback=exit"
-#: The deadline for a log line to appear or a process to exit.
-LOG_DEADLINE_S = 20.0
 #: Log lines about the progress or failure of discovery.
 _LINE = re.compile(r"^\S+ \S+ ([CEWNI] \| (?:discovery|etcdmain|embed): .*)$", re.MULTILINE)
 _UNRELATED = re.compile(
@@ -89,7 +88,7 @@ def wait_for_line(member: Member, text: str, count: int = 1) -> None:
     def is_logged() -> bool:
         return member.log_text().count(text) >= count or not member.is_running
 
-    wait_until(is_logged, LOG_DEADLINE_S, f"{text!r} in the log")
+    wait_until(is_logged, DEADLINE_S, f"{text!r} in the log")
     assert member.log_text().count(text) >= count, member.log_tail()
 
 
@@ -155,7 +154,7 @@ def test_discovery_failures_have_etcds_messages(
         token = f"refused/{case.replace(' ', '-')}/{kind}"
         options = FAILURES[case](registry, token)
         sides.append((started.member(kind, *options), token))
-    codes = [member.wait_exit(LOG_DEADLINE_S) for member, _ in sides]
+    codes = [member.wait_exit(DEADLINE_S) for member, _ in sides]
     ours, theirs = (
         [line.replace(token, "<token>") for line in normalised_lines(member)]
         for member, token in sides
@@ -178,7 +177,7 @@ def test_a_registered_member_that_lost_its_data_gets_an_error(
         member.kill()
         shutil.rmtree(member.data_dir)
         member.launch()
-        assert member.wait_exit(LOG_DEADLINE_S) == 1
+        assert member.wait_exit(DEADLINE_S) == 1
         reported.append(
             [line.replace(token, "<token>") for line in [*waiting, *normalised_lines(member)]]
         )
@@ -216,7 +215,7 @@ def test_a_request_to_a_silent_registry_times_out(started: Started) -> None:
     with socket.create_server(("127.0.0.1", 0)) as silent:
         url = f"http://127.0.0.1:{silent.getsockname()[1]}/x"
         members = [started.member(kind, "--discovery", url, EXIT) for kind in Kind]
-        assert [member.wait_exit(LOG_DEADLINE_S) for member in members] == [1, 1]
+        assert [member.wait_exit(DEADLINE_S) for member in members] == [1, 1]
     ours, theirs = map(normalised_lines, members)
     assert ours == theirs
 
@@ -250,7 +249,7 @@ def test_three_members_form_a_cluster_and_a_fourth_finds_it_full(
     # Bootstrap writes three records, three names and the version (2N+1). The user's write is next.
     assert wrote.index == 2 * SIZE + 2
     fourth = started.member(kind, "--discovery", url, EXIT, name="m4")
-    assert fourth.wait_exit(LOG_DEADLINE_S) == 1
+    assert fourth.wait_exit(DEADLINE_S) == 1
     output = "failed to join discovery cluster (discovery: cluster is full)"
     assert any(output in line for line in lines_of(fourth))
     # A member with data no longer needs the registry.
@@ -264,12 +263,12 @@ def wait_for_names(member: Member) -> None:
     """Wait until a member lists all names, which it may apply after the others are ready."""
 
     def lists_all() -> bool:
-        with Connection(member.client_url, LOG_DEADLINE_S) as connection:
+        with Connection(member.client_url, DEADLINE_S) as connection:
             response = connection.request("GET", "/v2/members")
         names = sorted(listed["name"] for listed in json.loads(response.body)["members"])
         return names == [f"m{number}" for number in range(SIZE)]
 
-    wait_until(lists_all, LOG_DEADLINE_S, f"all names at {member.name}")
+    wait_until(lists_all, DEADLINE_S, f"all names at {member.name}")
 
 
 # DNS discovery
@@ -394,7 +393,7 @@ def test_unusable_srv_records_get_etcds_error_messages(
         for name, kind_of_record, value in RECORDS.get(case, []):
             names.add(name, kind_of_record, value.format(port=member.peer_port))
         member.launch()
-        assert member.wait_exit(LOG_DEADLINE_S) == 1, member.log_tail()
+        assert member.wait_exit(DEADLINE_S) == 1, member.log_tail()
         # etcd gives one reason for https and one for http; we give only the relevant one.
         reported.append([line.partition("; ")[0] for line in normalised_lines(member)])
     ours, theirs = reported

@@ -15,6 +15,7 @@ from tests.conformance.v3.player import Player, path_of
 from tests.harness.certificates import Authority, client_context
 from tests.harness.client import Connection
 from tests.harness.cluster import Cluster
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import BareMember, Kind, Member, run_to_end, wait_until
 from tests.harness.proxy import Proxy
 from tests.harness.secure import UNANSWERED, SecureMember
@@ -46,7 +47,7 @@ def test_an_empty_list_of_log_outputs_means_the_default(kind, tmp_path):
         }
         (tmp_path / "etcd.yml").write_text(json.dumps(settings))
         member.launch()
-        member.wait_for_log(READY, deadline_s=30)
+        member.wait_for_log(READY, deadline_s=DEADLINE_S)
 
 
 def test_the_console_format_in_a_rotated_file(tmp_path):
@@ -59,7 +60,7 @@ def test_the_console_format_in_a_rotated_file(tmp_path):
         member.start()
         with member.connect() as connection:
             connection.request("POST", "/v3/kv/put", '{"key": "YQli"}')
-        wait_until(lambda: "KV/Put" in path.read_text(), 30, "the request is logged")
+        wait_until(lambda: "KV/Put" in path.read_text(), DEADLINE_S, "the request is logged")
     (rotated,) = tmp_path.glob("etcd-*.log")
     assert rotated.stat().st_size == 1024 * 1024
     lines = [line.split("\t") for line in path.read_text().splitlines()]
@@ -83,7 +84,7 @@ class CannotSync(Member):
 def test_unsafe_no_fsync_never_syncs(tmp_path):
     with CannotSync(Kind.ETCDPY, tmp_path / "safe") as member:
         member.launch()
-        assert member.wait_exit(60) == 9
+        assert member.wait_exit(DEADLINE_S) == 9
     with CannotSync(Kind.ETCDPY, tmp_path / "unsafe", "--unsafe-no-fsync") as member:
         assert member.start().request("PUT", "/v2/keys/a", {"value": "b"}).status == 201
 
@@ -141,7 +142,9 @@ def test_the_minimum_version_allowed_hostnames_and_revoked_peers(kind, tmp_path,
         )
         with Proxy(Kind.ETCDPY, tmp_path / "proxy", [member], *flags) as proxy:
             proxy.start()
-            wait_until(lambda: proxy.request("GET", "/v2/keys/").status == 200, 30, "it forwards")
+            wait_until(
+                lambda: proxy.request("GET", "/v2/keys/").status == 200, DEADLINE_S, "it forwards"
+            )
 
 
 @pytest.mark.etcd_since("3.5")
@@ -169,7 +172,7 @@ def test_the_proxy_timeouts_reach_its_connections(monkeypatch):
 @pytest.mark.soak
 def test_every_member_of_a_cluster_with_all_gates_renews_leases(tmp_path):
     gates = "--feature-gates=AllAlpha=true,AllBeta=true"
-    with Cluster(Kind.ETCDPY, tmp_path, 3, gates) as cluster:
+    with Cluster(Kind.ETCDPY, tmp_path, 3, gates, steady=False) as cluster:
         for lease_id, member in enumerate(cluster.start().members, 1):
             with Player(member.client_url) as player:
                 grant = rpc.LeaseGrantRequest(ID=lease_id, TTL=100)

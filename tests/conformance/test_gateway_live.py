@@ -20,6 +20,7 @@ import pytest
 from etcdpy.cli import main
 from etcdpy.cli.serve.tcp_gateway import COMMAND
 from tests.harness.certificates import SERVER_AUTH, Authority, client_context
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.discovery import DOMAIN
 from tests.harness.dns import NameServer
 from tests.harness.ports import free_port
@@ -32,7 +33,6 @@ pytestmark = [
     pytest.mark.usefixtures("restored_logging"),
 ]
 
-DEADLINE_S = 30.0
 OWN = "127.0.0.1:23790"
 #: Lines that only etcd logs: its command line and its systemd notification.
 ECHO = re.compile(r'.*"msg":"(Running: |[a-z ]+ init daemon)".*\n')

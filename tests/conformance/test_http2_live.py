@@ -14,7 +14,8 @@ import pytest
 
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.harness.certificates import client_context
-from tests.harness.http2 import DEADLINE_S, FORM, Http2Client
+from tests.harness.deadlines import DEADLINE_S
+from tests.harness.http2 import FORM, Http2Client
 from tests.harness.ports import free_port
 from tests.harness.process import Kind, wait_until
 from tests.harness.proxy import GrpcProxy

@@ -18,6 +18,7 @@ from etcdpy.server.monitoring.metrics.etcd import ETCD
 from etcdpy.server.monitoring.metrics.requests import REQUESTS
 from tests.conformance.side_by_side import Pair, running_pair
 from tests.harness.cluster import Cluster
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, Member, wait_until
 from tests.harness.raw_http import request
 from tests.harness.reference import Trait, lacks
@@ -28,7 +29,6 @@ pytestmark = [
     pytest.mark.live,
 ]
 
-DEADLINE_S = 30.0
 #: Metrics that etcd 3.5 has dropped but dashboards still query.
 KEPT = {
     f"etcd_debugging_mvcc_{name}"
@@ -88,7 +88,7 @@ def exercise(member: Member) -> None:
 def sides(tmp_path_factory: pytest.TempPathFactory) -> Sides:
     found = {}
     for kind in (Kind.ETCDPY, Kind.ETCD):
-        with Cluster(kind, tmp_path_factory.mktemp(kind.name), 3) as cluster:
+        with Cluster(kind, tmp_path_factory.mktemp(kind.name), 3, steady=False) as cluster:
             cluster.start()
             leader = cluster.leader()
             exercise(leader)

@@ -10,11 +10,10 @@ from pathlib import Path
 import pytest
 
 from tests.conformance.proxy_responses import shown
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, Member, wait_until
 from tests.harness.proxy import Proxy
 from tests.harness.raw_http import Wire, ask
-
-DEADLINE_S = 20.0
 
 pytestmark = pytest.mark.live
 

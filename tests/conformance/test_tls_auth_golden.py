@@ -15,7 +15,8 @@ from tests.conformance.comparing import compare, of_this_etcd
 from tests.conformance.replay import Player
 from tests.conformance.tls_auth_fixtures import files, kind, member
 from tests.harness.auth_members import LOGIN, AuthCluster, AuthMember
-from tests.harness.process import READY_DEADLINE_S, Kind, Member, wait_until
+from tests.harness.deadlines import DEADLINE_S
+from tests.harness.process import Kind, Member, wait_until
 from tests.harness.secure import Files
 
 __all__ = ["files", "kind", "member"]
@@ -82,4 +83,4 @@ def test_scenario_on_a_follower_with_tls_and_auth(scenario: str, three: AuthClus
     def is_there() -> bool:
         return all(m.request("GET", "/v2/keys/").index >= index for m in three.members)
 
-    wait_until(is_there, READY_DEADLINE_S, "all members have caught up")
+    wait_until(is_there, DEADLINE_S, "all members have caught up")

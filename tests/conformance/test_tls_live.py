@@ -13,12 +13,12 @@ import pytest
 
 from tests.harness.certificates import SERVER_AUTH, Authority, Pair, client_context
 from tests.harness.client import Connection
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.ports import free_port
 from tests.harness.process import Kind, run_to_end, wait_until
 from tests.harness.reference import comparable, in_3_5_wording
 from tests.harness.secure import UNANSWERED, Files, SecureMember
 
-DEADLINE_S = 20.0
 REJECTED = re.compile(r'rejected connection from "[^"]*" \(error "((?:[^"\\]|\\.)*)", (.*)\)$')
 #: Details in etcd's log that OpenSSL does not expose: the current time and the offered versions.
 ETCD_ONLY_DETAILS = re.compile(r": current time .*|: \[[0-9 ]+\]$")

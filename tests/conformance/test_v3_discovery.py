@@ -20,6 +20,7 @@ from etcdpy.server.settings import sources
 from etcdpy.server.settings.config import Config
 from tests.conformance.v3.player import Player, path_of
 from tests.harness.certificates import Authority, client_context
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.discovery import DiscoveryMember
 from tests.harness.ports import free_port
 from tests.harness.process import Kind, Member
@@ -49,11 +50,11 @@ def join(token, endpoints, *flags):
     """Return the coroutine with which member 0xa registers under these flags."""
     args = [f"--discovery-token={token}", f"--discovery-endpoints={endpoints}", *flags]
     config = Config(**sources.values_of_command_line(sources.read_command_line(args)))
-    return asyncio.wait_for(join_v3_cluster(config, 0xA, OWN), 60)
+    return asyncio.wait_for(join_v3_cluster(config, 0xA, OWN), DEADLINE_S)
 
 
 async def logged(caplog, text, count=1):
-    async with asyncio.timeout(60):
+    async with asyncio.timeout(DEADLINE_S):
         while caplog.text.count(text) < count:  # noqa: ASYNC110 - the log has no event
             await asyncio.sleep(0.02)
 
@@ -84,7 +85,7 @@ def test_members_bootstrap_a_cluster_and_a_late_one_finds_it_full(member, tmp_pa
     with ExitStack() as stack:
         a, b, late = (stack.enter_context(founder(tmp_path, member, "whole", n)) for n in "abc")
         a.launch()
-        a.wait_for_log("waiting for peers from discovery service: 1 of 2", deadline_s=30)
+        a.wait_for_log("waiting for peers from discovery service: 1 of 2", deadline_s=DEADLINE_S)
         assert a.stop() == -signal.SIGTERM  # a signal ends the wait, and the next start resumes it
         a.launch()
         b.launch()
@@ -96,14 +97,14 @@ def test_members_bootstrap_a_cluster_and_a_late_one_finds_it_full(member, tmp_pa
         assert sorted(expected.values()) == [f"a={a.peer_url}", f"b={b.peer_url}"]
 
         late.launch()
-        assert late.wait_exit(60) == 1
+        assert late.wait_exit(DEADLINE_S) == 1
         assert "failed to join discovery cluster (discovery: cluster is full)" in late.log_text()
         assert registrations(member, "whole") == expected
 
         a.kill()
         kept, a.data_dir = a.data_dir, tmp_path / "lost"
         a.launch()  # it has voted before, so it must not start over with an empty log
-        assert a.wait_exit(60) == 1
+        assert a.wait_exit(DEADLINE_S) == 1
         assert "has already been bootstrapped" in a.log_text()
 
         put(member, "whole/_config/size", "not read by a restart")

@@ -14,6 +14,7 @@ from tests.conformance.v3.permission_matrix import Caller
 from tests.conformance.v3.player import Player
 from tests.harness import commands
 from tests.harness.cluster import Cluster, request_json
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.ports import free_port
 from tests.harness.process import Kind, Member, run_to_end, wait_until
 
@@ -40,13 +41,18 @@ MAINTENANCE = (
 
 
 def wait_for(member: Member, text: str) -> None:
-    wait_until(lambda: text in member.log_path.read_text(), 30, f"{text} in {member.name}'s log")
+    wait_until(
+        lambda: text in member.log_path.read_text(), DEADLINE_S, f"{text} in {member.name}'s log"
+    )
 
 
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.etcd_since("3.5")
 def test_the_log_shows_whether_a_member_belongs_to_its_cluster(kind: Kind, tmp_path: Path) -> None:
-    with Cluster(kind, tmp_path, 3) as cluster, Member(kind, tmp_path / "other") as outsider:
+    with (
+        Cluster(kind, tmp_path, 3, steady=False) as cluster,
+        Member(kind, tmp_path / "other") as outsider,
+    ):
         healthy, gone, misplaced = cluster.members
         misplaced.options = ("--logger=zap",)
         cluster.start()
@@ -64,7 +70,7 @@ def test_the_log_shows_whether_a_member_belongs_to_its_cluster(kind: Kind, tmp_p
         # It forgets that when it restarts.
         wait_until(
             lambda: WRONG_MEMBER in misplaced.log_text() or MOVED in healthy.log_text(),
-            30,
+            DEADLINE_S,
             "a dial at the new address",
         )
         if MOVED in healthy.log_text():
@@ -170,7 +176,7 @@ def test_a_restore_logs_the_members_that_it_adds(tmp_path: Path) -> None:
 
 
 def test_unreachable_peers_are_logged_without_python_exception_details(tmp_path: Path) -> None:
-    with Cluster(Kind.ETCDPY, tmp_path, 2) as cluster:
+    with Cluster(Kind.ETCDPY, tmp_path, 2, steady=False) as cluster:
         cluster.start()
         survivor = cluster.members[0]
         # Only the first failure is logged, and a dying process may still accept and reset a dial.

@@ -20,8 +20,7 @@ from etcdpy.consensus.messages import (
 from etcdpy.consensus.state import RaftConfig
 from etcdpy.consensus.writer import WriteTiming
 from tests.consensus.harness import MemoryStorage
-
-DEADLINE_S = 10.0
+from tests.harness.deadlines import DEADLINE_S
 
 NEVER = WriteTiming(0.0)  # never write on the event loop
 

@@ -21,8 +21,9 @@ from etcdpy.consensus.messages import (
     SoftState,
 )
 from etcdpy.consensus.progress import ProgressState
-from tests.consensus.driver_fixture import DEADLINE_S, DriverFixture, run
+from tests.consensus.driver_fixture import DriverFixture, run
 from tests.consensus.harness import bootstrapped, with_log
+from tests.harness.deadlines import DEADLINE_S
 
 ELECTION_TICKS = 10  # the default
 

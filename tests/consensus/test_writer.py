@@ -8,8 +8,9 @@ import pytest
 from etcdpy.base.errors import FatalError
 from etcdpy.consensus.messages import Message, MessageKind
 from etcdpy.consensus.writer import WriteTiming
-from tests.consensus.driver_fixture import DEADLINE_S, DriverFixture, run
+from tests.consensus.driver_fixture import DriverFixture, run
 from tests.consensus.harness import bootstrapped, with_log
+from tests.harness.deadlines import DEADLINE_S
 
 MAX_S = 0.001
 

@@ -15,6 +15,7 @@ from typing import NamedTuple
 import pytest
 
 from tests.deploy.network import DEPLOY
+from tests.harness.deadlines import scaled
 from tests.harness.process import ROOT
 
 _PATH = re.compile(r"(?<![\w.])/(?=(?:opt|src|usr/local|var)\b)")
@@ -105,7 +106,7 @@ def build(directory: Path, replaced: Mapping[str, Callable[[Path], None]]) -> Pa
                     replaced[command](cwd)
                 case "RUN", (), (command,):
                     shell = ["sh", "-c", local(command)]
-                    subprocess.run(shell, cwd=cwd, env=environment, check=True, timeout=900)
+                    subprocess.run(shell, cwd=cwd, env=environment, check=True, timeout=scaled(900))
                 case _:
                     assert instruction.cmd in ("EXPOSE", "CMD"), instruction.original
         if len(stage[0].value) == 3:  # FROM image AS name

@@ -22,6 +22,7 @@ import psutil
 import pytest
 
 import etcdpy
+from tests.harness.deadlines import scaled
 from tests.harness.process import ROOT, tied_to_parent, wait_until
 
 DEPLOY = ROOT / "deploy"
@@ -29,7 +30,7 @@ DEPLOY = ROOT / "deploy"
 PROGRAMS = Path(sys.executable).parent
 #: Where the build that runs the tests, compiled or not, is imported from.
 SOURCES = Path(etcdpy.__file__).parents[1]
-DEADLINE_S = 120
+DEADLINE_S = scaled(120)
 _BRIDGE = """
 mount -t tmpfs none /run
 mount --bind "$1/hosts" /etc/hosts

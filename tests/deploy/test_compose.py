@@ -12,6 +12,7 @@ import yaml
 from tests.acceptance.environment import run_or_skip
 from tests.deploy.compose import FILE, Container, bring_up, services
 from tests.deploy.network import DEPLOY, Network, check_cluster, keys_of
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import ROOT
 from tests.style.blocks import get_block
 
@@ -50,7 +51,7 @@ def test_the_documented_commands_create_a_token_that_only_the_containers_can_rea
         pytest.skip("needs openssl")
     script = get_block("docs/guides/kubernetes.md", "endpoint health").text
     stubs = "umask 077; docker() { :; }; etcdctl() { :; }\n"
-    subprocess.run(["sh", "-ec", stubs + script], cwd=tmp_path, check=True, timeout=60)
+    subprocess.run(["sh", "-ec", stubs + script], cwd=tmp_path, check=True, timeout=DEADLINE_S)
     (secret,) = yaml.safe_load(FILE.read_text())["secrets"].values()
     token = (tmp_path / DEPLOY.name / secret["file"]).resolve()
     assert len(token.read_text().strip()) == 64
@@ -61,7 +62,7 @@ def test_the_documented_commands_create_a_token_that_only_the_containers_can_rea
 @pytest.mark.soak
 def test_compose_accepts_the_file() -> None:
     command = [compose_program(), "--file", FILE, "config", "--format", "json"]
-    done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)
+    done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=DEADLINE_S)
     assert (done.returncode, done.stderr) == (0, "")
     parsed = json.loads(done.stdout)["services"]
     for name, service in services().items():

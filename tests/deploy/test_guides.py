@@ -11,9 +11,10 @@ import pytest
 
 from etcdpy import __version__
 from tests.deploy.systemd import setting
+from tests.harness.deadlines import LONG_DEADLINE_S
 from tests.harness.process import ROOT, wait_until
 from tests.harness.releases import FORMAT_8, PREVIOUS, PREVIOUS_VERSION, unpack_release
-from tests.style.blocks import DEADLINE_S, READY, Machine, Process, get_block
+from tests.style.blocks import READY, Machine, Process, get_block
 
 pytestmark = pytest.mark.soak
 
@@ -74,7 +75,9 @@ class Host:
 
     def wait_for_status(self, text: str, count: int = 1) -> None:
         wait_until(
-            lambda: self.follow("members", "cluster status").count(text) == count, DEADLINE_S, text
+            lambda: self.follow("members", "cluster status").count(text) == count,
+            LONG_DEADLINE_S,
+            text,
         )
 
     def _localize(self, text: str) -> str:
@@ -112,7 +115,7 @@ def test_a_backup_is_turned_on_checked_and_used(machine: Machine) -> None:
     host.run("etcdctl del /app/a")
     load = get_block("docs/guides/undo.md", "set -a").text
     log = f'{load}etcdpy backup log "$ETCD_BACKUP_URL" /app/'
-    wait_until(lambda: "--deleted 3" in host.run(log), DEADLINE_S, "the shipped deletion")
+    wait_until(lambda: "--deleted 3" in host.run(log), LONG_DEADLINE_S, "the shipped deletion")
     suggested = host.run(log).splitlines()[-1].replace(str(machine.directory), "$HOME")
     assert "1 added" in host.run(load + suggested)
 

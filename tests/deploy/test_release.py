@@ -15,6 +15,7 @@ import yaml
 from etcdpy import __version__
 from tests.deploy import image
 from tests.deploy.network import Host, Network, keys_of
+from tests.harness.deadlines import DEADLINE_S, scaled
 from tests.harness.process import ROOT
 from tests.style.blocks import READY, get_block
 from tools import release
@@ -22,7 +23,7 @@ from tools import release
 NAME = f"etcdpy_server-{__version__}"
 #: The Dockerfile compiles with the command that `make release PYTHON=python3` runs.
 COMPILE = "make wheel PYTHON=python3"
-BUILD_DEADLINE_S = 1800
+BUILD_DEADLINE_S = scaled(1800)
 WORKFLOW = ROOT / ".github/workflows/ci.yml"
 
 pytestmark = pytest.mark.skipif(
@@ -38,7 +39,7 @@ def commit(tree: Path) -> None:
         ["add", "."],
         ["commit", "-q", "--no-gpg-sign", "-m", "Sources"],
     ):
-        subprocess.run([*git, *arguments], cwd=tree, check=True, timeout=60)
+        subprocess.run([*git, *arguments], cwd=tree, check=True, timeout=DEADLINE_S)
 
 
 def make_release(tree: Path, version: str) -> "subprocess.CompletedProcess[str]":

@@ -19,6 +19,7 @@ from tests.deploy.compose import Container, bring_up, services
 from tests.deploy.network import Host, Network, check_cluster, keys_of
 from tests.deploy.statefulset import Pod, objects, start_before_dns
 from tests.deploy.systemd import variables
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import ROOT
 from tests.style.blocks import get_block
 from tests.style.files import prose_files
@@ -51,7 +52,9 @@ def calls_of(
 ) -> list[list[str]]:
     blocks = (get_block("docs/guides/kubernetes.md", one).text for one in ("restore='", fragment))
     script = f"SIZE={size} CLAIMS='{claims}'\n" + _RECORD + "".join(blocks)
-    output = subprocess.check_output(["sh", "-ec", script], cwd=directory, text=True, timeout=60)
+    output = subprocess.check_output(
+        ["sh", "-ec", script], cwd=directory, text=True, timeout=DEADLINE_S
+    )
     return [call.split("\0")[:-1] for call in output.split("\1")[:-1]]
 
 

@@ -13,6 +13,7 @@ import pytest
 from etcdpy.base.levels import LATEST
 from tests.deploy.network import DEPLOY, SOURCES, Network, check_cluster, keys_of
 from tests.deploy.statefulset import Pod, objects, start_before_dns
+from tests.harness.deadlines import scaled
 from tests.harness.process import ROOT
 from tests.harness.releases import PREVIOUS, unpack_release
 from tests.style.blocks import get_block
@@ -163,7 +164,7 @@ def test_the_documented_commands_scale_the_cluster_up_and_down(
     check_cluster([*pods, *added], "five")
     assert keys_of(added[1]) == {"three", "five"}
     resize("cluster resize 3")
-    assert [pod.process.wait(120) for pod in added] == [0, 0]
+    assert [pod.process.wait(scaled(120)) for pod in added] == [0, 0]
     check_cluster(pods, "three again")
 
 

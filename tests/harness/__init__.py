@@ -6,6 +6,7 @@ Server processes:
 - `process`: `Member`, one etcdpy or etcd process; also `wait_until`. Start here.
 - `plugin`: the fixtures `member`, `launch` and `kind`.
 - `cluster`: `Cluster`, several members, with membership changes.
+- `timers`: the timers of clusters, which survive a stall.
 - `secure`: members and clusters with TLS.
 - `auth_members`: members and clusters with mutual TLS and v2 authentication.
 - `discovery`: members that find their peers by discovery URL or DNS.
@@ -30,6 +31,7 @@ Clients and commands:
 - `http2`: an HTTP/2 client over TLS.
 - `blocking_client`: a blocking gRPC client.
 - `auth_requests`: etcdctl commands and HTTP requests with credentials.
+- `patient_etcdctl`: long timeouts for etcdctl.
 - `etcdutl`: runs `etcdutl`.
 - `restore_commands`: runs the commands of a point-in-time restore.
 - `top`: runs `etcdctl top` on sample reports.
@@ -51,6 +53,8 @@ Faults:
 - `forged_log`: changes a value in the log, with valid checksums.
 - `unknown_peer`: Raft messages that no correct member sends.
 - `interrupts`: Ctrl-C during a blocking call.
+- `stalls`: the option `--stall-members`.
+- `stall_process`: the process behind `stalls`.
 - `soak`: the duration and the seeds of fault campaigns.
 
 Test data and file formats:
@@ -84,6 +88,7 @@ Platforms and builds:
 - `compiled_modules`: lists what mypyc compiles.
 
 Running tests quickly and in isolation:
+- `deadlines`: how long a test waits before it reports a hang.
 - `virtual_time`: an event loop whose timers fire at once.
 - `background`: a thread that runs during a `with` block.
 - `batching`: runs many small cases in few tests.

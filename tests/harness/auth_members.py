@@ -10,8 +10,10 @@ from pathlib import Path
 from typing import Any, Self
 
 from tests.harness.certificates import client_context
-from tests.harness.process import READY_DEADLINE_S, Kind, Member, wait_until
+from tests.harness.deadlines import DEADLINE_S
+from tests.harness.process import Kind, Member, wait_until
 from tests.harness.secure import Files, SecureCluster, SecureMember
+from tests.harness.timers import choose_steady
 
 NAME, PASSWORD = "root", "pw"
 LOGIN = f"{NAME}:{PASSWORD}"
@@ -44,7 +46,7 @@ class AuthMember(SecureMember):
             "password": PASSWORD,
         }
 
-    def start(self, deadline_s: float = READY_DEADLINE_S) -> Self:
+    def start(self, deadline_s: float = DEADLINE_S) -> Self:
         """Start the member, and enable authentication if necessary."""
         super().start(deadline_s)
         enable_v2_auth(self)
@@ -74,12 +76,13 @@ class AuthCluster(SecureCluster):
         ]
         self.members = list(self.auth_members)
         self.introduce()
+        self._choose_timers(choose_steady(kind, options, None))
 
     def start(self) -> Self:
         """Start all members, enable authentication, and wait until each has applied that."""
         super().start()
         enable_v2_auth(self.members[0])
-        wait_until(self._is_auth_enabled, READY_DEADLINE_S, "auth is on everywhere")
+        wait_until(self._is_auth_enabled, DEADLINE_S, "auth is on everywhere")
         return self
 
     def _is_auth_enabled(self) -> bool:

@@ -7,12 +7,8 @@ from base64 import b64encode
 from etcdpy.cli.etcdctl import etcdctl as command_line
 from etcdpy.cli.etcdctl.v2 import etcdctl as v2_command_line
 from tests.cli.etcdctl.in_process import run
-from tests.cli.etcdctl.v2.our_etcdctl import PATIENT
 
 FAST_HASHES = ("--bcrypt-cost", "4")
-#: On a busy machine, a login and a request can take longer than the defaults.
-PATIENT_VARIABLES = {"ETCDCTL_DIAL_TIMEOUT": "60s", "ETCDCTL_COMMAND_TIMEOUT": "60s"}
-PATIENT_FLAGS = {"2": PATIENT, "3": ("--dial-timeout=60s", "--command-timeout=60s")}
 
 
 def basic(login):
@@ -37,6 +33,6 @@ def etcdctl(member, *words, api="3"):
 
 
 def succeed(member, *words, api="3"):
-    code, out, err = etcdctl(member, *PATIENT_FLAGS[api], *words, api=api)
+    code, out, err = etcdctl(member, *words, api=api)
     assert code == 0, (words, err)
     return out

@@ -6,10 +6,9 @@ import time
 from collections import Counter
 from typing import Any
 
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.ports import free_port
 from tests.harness.process import Member
-
-DEADLINE_S = 30.0
 
 
 class Census(Member):

@@ -13,6 +13,8 @@ from types import TracebackType
 from typing import Any, Self
 from urllib.parse import urlencode, urlsplit
 
+from tests.harness.deadlines import DEADLINE_S
+
 FORM = "application/x-www-form-urlencoded"
 
 
@@ -41,7 +43,7 @@ class Connection:
     """A connection that is opened when first used and again after it broke."""
 
     def __init__(
-        self, url: str, deadline_s: float = 10.0, tls: ssl.SSLContext | None = None
+        self, url: str, deadline_s: float = DEADLINE_S, tls: ssl.SSLContext | None = None
     ) -> None:
         """`tls` is for an https URL."""
         parts = urlsplit(url)

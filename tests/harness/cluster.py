@@ -5,47 +5,38 @@
         cluster.leader().kill()
 
 With `links`, peer traffic passes through a proxy that can cut it (`cluster.links`). With `clocks`,
-each member's wall clock can be moved (etcdpy only). With `steady` (etcdpy only), a stall of a few
-seconds causes no election, but a leader that exits is still replaced at once. Members die with the
-thread that started them, so start them from the main thread.
+each member's wall clock can be moved (etcdpy only). In a test, etcdpy members have timers that
+survive a stall, unless `steady` is False (see `timers`). Members die with the thread that started
+them, so start them from the main thread.
 """
 
 import json
-import re
 import shutil
 import signal
 import time
 from collections.abc import Collection, Iterable, Sequence
-from functools import partial
 from http.client import HTTPException
 from pathlib import Path
 from types import TracebackType
 from typing import Any, Self
 
-from etcdpy.base.levels import LATEST
 from tests.harness import clock
 from tests.harness.client import Connection, HttpResponse, NotSentError
+from tests.harness.deadlines import DEADLINE_S, scaled
 from tests.harness.links import Links
 from tests.harness.ports import free_port
-from tests.harness.process import (
-    READY_DEADLINE_S,
-    Kind,
-    Member,
-    ServerError,
-    wait_until,
+from tests.harness.process import Kind, Member, ServerError, wait_until
+from tests.harness.timers import (
+    CAMPAIGN_AT_ONCE,
+    STEADY,
+    choose_steady,
+    wait_for_latest_level,
+    will_log_latest_level,
 )
 
-#: For requests to which a healthy member responds immediately.
+#: For requests to which a healthy member responds immediately. A probe is repeated, not scaled.
 PROBE_DEADLINE_S = 1.0
-LEADER_DEADLINE_S = 30.0
-#: For a membership change, which requires that the members have been connected for five seconds.
-CHANGE_DEADLINE_S = 30.0
 START_TRIES = 5
-#: The timers of a steady cluster.
-STEADY_TICKS = 100
-STEADY = ("--heartbeat-interval=50", f"--election-timeout={50 * STEADY_TICKS}")
-#: Skips the wait for the first election. Two members that both did so could split the vote.
-CAMPAIGN_AT_ONCE = {"etcdpy.cluster.membership.first_election.TICKS_LEFT": -STEADY_TICKS}
 #: The exceptions of a request that got no response.
 UNANSWERED = (NotSentError, OSError, HTTPException)
 
@@ -102,7 +93,11 @@ class ClusterMember(Member):
         return self.try_request("GET", path, deadline_s=PROBE_DEADLINE_S)
 
     def try_request(
-        self, method: str, path: str, form: dict[str, str] | None = None, deadline_s: float = 10.0
+        self,
+        method: str,
+        path: str,
+        form: dict[str, str] | None = None,
+        deadline_s: float = scaled(10),
     ) -> HttpResponse | None:
         """Send one request. Return None without a response; it may still have been applied."""
         if not self.is_running:
@@ -124,13 +119,13 @@ class Cluster:
         *options: str,
         links: bool = False,
         clocks: bool = False,
-        steady: bool = False,
+        steady: bool | None = None,
         seed: str = "0",
     ) -> None:
         """`options` are given to every member, and `seed` seeds the link proxy."""
         self.kind = kind
         self.directory = directory
-        self._is_steady = steady
+        self._is_steady = steady = choose_steady(kind, options, steady)
         self.options = (*STEADY, *options) if steady else options
         self.links = Links(seed) if links else None
         self.members: list[ClusterMember] = []
@@ -139,8 +134,8 @@ class Cluster:
         self._count = 0
         for _ in range(size):
             self.members.append(self.prepare())
-        if steady:
-            self.members[0].constants |= CAMPAIGN_AT_ONCE
+        if steady and self.members:
+            self.members[0].shortcuts |= CAMPAIGN_AT_ONCE
 
     def prepare(self) -> ClusterMember:
         """Return a new member that has not been added to the cluster yet."""
@@ -181,8 +176,9 @@ class Cluster:
 
     # Starting and stopping
 
-    def start(self, deadline_s: float = READY_DEADLINE_S) -> Self:
+    def start(self, deadline_s: float = DEADLINE_S) -> Self:
         """Bootstrap the cluster: start all members and wait until each serves."""
+        awaits_level = self._is_steady and will_log_latest_level(self.members)
         for _ in range(START_TRIES):
             peers = [f"{m.name}={m.advertised_peer_url}" for m in self.members]
             for member in self.members:
@@ -196,15 +192,10 @@ class Cluster:
                 self.start_over()
             else:
                 self.identify()
-                if self._is_steady:  # its leader is elected before every member has connected
-                    self._wait_for_latest_level()
+                if awaits_level:
+                    wait_for_latest_level(self.members)
                 return self
         raise ServerError(f"no ports were free {START_TRIES} times in a row")
-
-    def _wait_for_latest_level(self) -> None:
-        for member in self.members:
-            is_raised = partial(_has_latest_level, member)
-            wait_until(is_raised, READY_DEADLINE_S, f"the latest level on {member.name}")
 
     def start_over(self) -> None:
         """Kill all members and discard their data, so that `start` can bootstrap them again."""
@@ -232,7 +223,7 @@ class Cluster:
         for member in self.running:
             member.send_signal(signal.SIGCONT)
 
-    def wait_ready(self, deadline_s: float = READY_DEADLINE_S) -> None:
+    def wait_ready(self, deadline_s: float = DEADLINE_S) -> None:
         """Wait until every running member serves."""
         for member in self.running or self.members:
             member.wait_ready(deadline_s)
@@ -262,7 +253,7 @@ class Cluster:
             return all(member.id for member in unknown)
 
         # The member that responds may not have applied the last change yet.
-        wait_until(are_listed, CHANGE_DEADLINE_S, "all members are listed")
+        wait_until(are_listed, DEADLINE_S, "all members are listed")
         if self.links is not None:
             for member in unknown:
                 self.links.identify(member.name, member.id)
@@ -282,7 +273,7 @@ class Cluster:
                 latest = max(latest, (int(keys.headers["x-raft-term"]), member.id if leads else ""))
         return next((member for member in self.running if member.id == latest[1]), None)
 
-    def leader(self, deadline_s: float = LEADER_DEADLINE_S) -> ClusterMember:
+    def leader(self, deadline_s: float = DEADLINE_S) -> ClusterMember:
         """Return the leader, waiting until there is one."""
         found: list[ClusterMember] = []
 
@@ -311,7 +302,7 @@ class Cluster:
         *,
         through: Sequence[ClusterMember] | None = None,
         also: Collection[int] = (),
-        deadline_s: float = CHANGE_DEADLINE_S,
+        deadline_s: float = DEADLINE_S,
     ) -> HttpResponse:
         """Send a request with a JSON body to each member in turn until one succeeds.
 
@@ -420,7 +411,7 @@ class Cluster:
 
 def request_json(url: str, method: str, path: str, body: Any = None) -> HttpResponse:
     """Send one request on a new connection, with an optional JSON body."""
-    with Connection(url) as connection:
+    with Connection(url, scaled(10)) as connection:
         data = None if body is None else json.dumps(body)
         return connection.request(method, path, data, {"Content-Type": "application/json"})
 
@@ -434,10 +425,6 @@ def wait_until_reconfigurable(member: Member) -> None:
     if member.kind is Kind.ETCD:
         response = request_json(member.client_url, "POST", "/v3/kv/range", {"key": "AA=="})
         assert response.status == 200, response.body
-
-
-def _has_latest_level(member: ClusterMember) -> bool:
-    return bool(re.search(rf"level of the cluster from \d+ to {LATEST}\b", member.log_text()))
 
 
 def _has_lost_a_port(member: ClusterMember) -> bool:

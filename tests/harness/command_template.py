@@ -19,6 +19,8 @@ from tests.harness.child import tie
 from tests.harness.command_launcher import find_context
 
 REQUEST_BYTES_MAX = 1 << 18
+#: Imported late, like the commands, since it loads a part of them.
+_PATIENCE = "tests.harness.patient_etcdctl"
 PRELOADED = {
     "etcdpy.cli.etcdctl": ("etcdpy.cli.etcdctl.etcdctl", "etcdpy.cli.etcdctl.v2.etcdctl"),
     "etcdpy": ("etcdpy.cli.main", "etcdpy.cli.restore.log_command"),
@@ -31,7 +33,7 @@ def serve(module: str, listener: socket.socket) -> socket.socket:
     while True:
         channel, _ = listener.accept()
         if PRELOADED[module][0] not in sys.modules:
-            for name in PRELOADED[module]:
+            for name in (*PRELOADED[module], _PATIENCE):
                 import_module(name)
             gc.freeze()
         if not os.fork():
@@ -88,4 +90,5 @@ def main() -> None:
     tie(int(parent))
     signal.signal(signal.SIGINT, signal.default_int_handler)
     supervise(serve(module, socket.socket(fileno=int(descriptor))))
-    runpy.run_module(module, run_name="__main__", alter_sys=True)
+    with import_module(_PATIENCE).long_defaults():
+        runpy.run_module(module, run_name="__main__", alter_sys=True)

@@ -4,12 +4,12 @@ from collections.abc import Sequence
 from functools import partial
 
 from tests.harness.cluster import ClusterMember
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.metrics import raft_metric
 from tests.harness.process import wait_until
 
 FREQUENT_SNAPSHOTS = ("--snapshot-count", "20", "--experimental-snapshot-catchup-entries", "5")
 SNAPSHOT_COUNT = 30
-DEADLINE_S = 30.0
 
 
 def write_until_compacted(members: Sequence[ClusterMember]) -> None:

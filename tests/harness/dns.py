@@ -30,6 +30,8 @@ import dns.rdatatype
 import dns.rrset
 import pytest
 
+from tests.harness.deadlines import DEADLINE_S
+
 PORT = 53
 UDP_BYTES_MAX = 512
 TCP_BYTES_MAX = 65535
@@ -173,7 +175,7 @@ class _UdpHandler(socketserver.BaseRequestHandler):
 class _TcpHandler(socketserver.BaseRequestHandler):
     def handle(self) -> None:
         assert isinstance(self.server, _TcpServer)
-        self.request.settimeout(5.0)
+        self.request.settimeout(DEADLINE_S)
         (length,) = struct.unpack("!H", self._receive(2))
         wire = self.server.names.answer(self._receive(length), TCP_BYTES_MAX)
         self.request.sendall(struct.pack("!H", len(wire)) + wire)

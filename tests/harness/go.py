@@ -5,9 +5,11 @@ import shutil
 import subprocess
 from pathlib import Path
 
+from tests.harness.deadlines import LONG_DEADLINE_S
+
 MISSING = "needs Go and etcd's client: apt-get install golang-go golang-etcd-server-dev"
 #: The first time takes minutes: gRPC is compiled too.
-DEADLINE_S = 600.0
+DEADLINE_S = LONG_DEADLINE_S
 _PACKAGES = Path("/usr/share/gocode")
 
 

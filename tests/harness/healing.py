@@ -11,10 +11,12 @@ from typing import Any, Self
 
 from etcdpy import Client, Error
 from tests.harness.cluster import Cluster, ClusterMember
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.metrics import metrics
+from tests.harness.patient_etcdctl import PATIENT_FLAGS
 from tests.harness.process import Kind, ServerError, wait_until
+from tests.harness.timers import choose_steady, wait_for_latest_level
 
-DEADLINE_S = 60.0
 #: A learner is promoted as soon as it has caught up.
 QUICK = {"etcdpy.server.healing.planner.PROMOTE_AFTER_S": 0}
 #: A removed member exits at once.
@@ -22,6 +24,7 @@ NO_LINGER = {
     "etcdpy.cluster.membership.members.LINGER_S": 0,
     "etcdpy.cluster.membership.members.LINGER_ELECTIONS": 0,
 }
+#: For a cluster that is not steady.
 TIMERS = ("--heartbeat-interval=50", "--election-timeout=1000")
 KEYS = [f"/key/{number:02}" for number in range(20)]
 
@@ -29,10 +32,14 @@ KEYS = [f"/key/{number:02}" for number in range(20)]
 class HealingCluster(Cluster):
     """Members with `--join` and `--cluster-size`, or with `--auto-repair` if `size` is 0."""
 
-    def __init__(self, directory: Path, count: int, *options: str, size: int = 0) -> None:
+    def __init__(
+        self, directory: Path, count: int, *options: str, size: int = 0, steady: bool | None = None
+    ) -> None:
         self.size = size
         self.seeds: list[str] = []
-        super().__init__(Kind.ETCDPY, directory, count, *TIMERS, *options)
+        steady = choose_steady(Kind.ETCDPY, options, steady)
+        timers = () if steady else TIMERS
+        super().__init__(Kind.ETCDPY, directory, count, *timers, *options, steady=steady)
         self.seeds = [member.advertised_peer_url for member in self.members]
         for member in self.members:
             self.configure(member)
@@ -48,7 +55,7 @@ class HealingCluster(Cluster):
         """Start all members, write `KEYS`, and wait until the cluster can repair itself."""
         self.restart()
         self.identify()
-        self._wait_for_latest_level()
+        wait_for_latest_level(self.members)
         write_keys(self.members[0])
         return self
 
@@ -137,7 +144,9 @@ def wipe(member: ClusterMember) -> None:
 
 def save_snapshot(member: ClusterMember, path: Path) -> Path:
     command = [*member.kind.command()[:-1], "etcdpy.cli.etcdctl", "--endpoints", member.client_url]
-    subprocess.run([*command, "snapshot", "save", path], check=True, capture_output=True)
+    subprocess.run(
+        [*command, *PATIENT_FLAGS["3"], "snapshot", "save", path], check=True, capture_output=True
+    )
     return path
 
 

@@ -14,7 +14,8 @@ import h2.config
 import h2.connection
 import h2.events
 
-DEADLINE_S = 30.0
+from tests.harness.deadlines import DEADLINE_S
+
 FORM = {"content-type": "application/x-www-form-urlencoded"}
 GRPC = {"content-type": "application/grpc", "te": "trailers"}
 

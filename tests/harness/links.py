@@ -13,12 +13,12 @@ from dataclasses import asdict
 from types import TracebackType
 from typing import Self
 
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.link_proxy import CLEAR, UNIDENTIFIED, Cut, Pair, Rule
 from tests.harness.ports import free_port
 from tests.harness.process import ROOT, tied_to_parent
 
 PORT_TRIES = 5
-EXIT_DEADLINE_S = 10.0
 
 
 class Links:
@@ -98,7 +98,7 @@ class Links:
         assert self._process.stdout is not None
         self._process.stdin.close()
         try:
-            self._process.wait(EXIT_DEADLINE_S)
+            self._process.wait(DEADLINE_S)
         except subprocess.TimeoutExpired:
             self._process.kill()
             self._process.wait()

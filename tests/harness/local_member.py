@@ -14,8 +14,8 @@ from etcdpy.server.settings.config import Config
 from etcdpy.store.directory.datadir import DataDir
 from etcdpy.store.disk.files import OsFiles
 from etcdpy.tree.command import Command, CommandKind
+from tests.harness.deadlines import DEADLINE_S
 
-DEADLINE_S = 20.0
 ANY_PORT = ["http://127.0.0.1:0"]
 
 

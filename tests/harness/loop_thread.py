@@ -9,7 +9,7 @@ from typing import Any, Self, TypeVar
 
 import uvloop
 
-DEADLINE_S = 10.0
+from tests.harness.deadlines import DEADLINE_S
 
 T = TypeVar("T")
 

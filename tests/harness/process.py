@@ -20,13 +20,14 @@ from typing import IO, Any, Self
 
 from tests.harness import templates
 from tests.harness.client import Connection, HttpResponse, NotSentError
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.originals import find_original
 from tests.harness.ports import free_port
 from tests.harness.reference import as_plain
 
 ROOT = Path(__file__).resolve().parents[2]
-READY_DEADLINE_S = 30.0
-EXIT_DEADLINE_S = 20.0
+#: The name under which the benchmarks import the deadline.
+READY_DEADLINE_S = DEADLINE_S
 #: The polling interval is a tenth of the time waited so far, within these limits.
 POLL_MIN_S, POLL_MAX_S = 0.01, 0.1
 #: A short election timeout, because a lone etcd waits that long before it elects itself (by default
@@ -108,6 +109,9 @@ class Member:
         self.clock: Path | None = None  # the file with its wall clock offset; etcdpy only
         self.resolv_conf: Path | None = None  # replaces /etc/resolv.conf; etcdpy only
         self.constants: dict[str, int] = {}  # overrides, by `module.NAME`; etcdpy only
+        self.shortcuts = dict(
+            NO_LISTENING
+        )  # like `constants`, but left out where they cannot apply
         self.has_own_session = True  # otherwise it shares this process's scheduling autogroup
         self._process: subprocess.Popen[bytes] | templates.Adopted | None = None
         self._has_booted = False
@@ -205,7 +209,7 @@ class Member:
                 log=log.fileno(),
                 clock=self.clock,
                 resolv_conf=self.resolv_conf,
-                constants={**(NO_LISTENING if self.sources == ROOT else {}), **self.constants},
+                constants={**(self.shortcuts if self.sources == ROOT else {}), **self.constants},
             )
         assert not self.constants, "only a copy of a template can override constants"
         assert self.clock is None, "only a copy of a template can have a clock of its own"
@@ -220,7 +224,7 @@ class Member:
             process_group=None if self.has_own_session else 0,  # `kill` signals the group
         )
 
-    def start(self, deadline_s: float = READY_DEADLINE_S) -> Self:
+    def start(self, deadline_s: float = DEADLINE_S) -> Self:
         """Start the process and wait until it is ready. Retry if another process took a port."""
         for _ in range(5):
             self.launch()
@@ -238,7 +242,7 @@ class Member:
                 return self
         raise ServerError("no port was free five times in a row")
 
-    def wait_ready(self, deadline_s: float = READY_DEADLINE_S) -> None:
+    def wait_ready(self, deadline_s: float = DEADLINE_S) -> None:
         """Wait until the cluster version is decided and the member serves reads."""
 
         def is_settled() -> bool:
@@ -264,12 +268,16 @@ class Member:
         except (NotSentError, OSError, ValueError, KeyError):
             return False
 
-    def connect(self, *, deadline_s: float = 10.0) -> Connection:
+    def connect(self, *, deadline_s: float = DEADLINE_S) -> Connection:
         """Return a new connection to the client port."""
         return Connection(self.client_url, deadline_s)
 
     def request(
-        self, method: str, path: str, form: dict[str, str] | None = None, deadline_s: float = 10.0
+        self,
+        method: str,
+        path: str,
+        form: dict[str, str] | None = None,
+        deadline_s: float = DEADLINE_S,
     ) -> HttpResponse:
         """Send one request on a new connection."""
         with self.connect(deadline_s=deadline_s) as connection:
@@ -278,7 +286,7 @@ class Member:
     def send_signal(self, number: signal.Signals) -> None:
         os.kill(self.pid, number)
 
-    def wait_exit(self, deadline_s: float = EXIT_DEADLINE_S) -> int:
+    def wait_exit(self, deadline_s: float = DEADLINE_S) -> int:
         """Wait until the process exits, and return its code, which is negative for a signal."""
         if self._process is None:
             raise ServerError(f"{self.name} was never started")
@@ -299,7 +307,7 @@ class Member:
         if self._process is not None and self._process.poll() is None:
             with contextlib.suppress(ProcessLookupError):
                 os.killpg(self._process.pid, signal.SIGKILL)
-            self._process.wait(EXIT_DEADLINE_S)
+            self._process.wait(DEADLINE_S)
 
     def log_text(self) -> str:
         """Return the log since the last start. The real etcd's is converted by `as_plain`."""
@@ -308,7 +316,7 @@ class Member:
             text = log.read().decode(errors="replace")
         return as_plain(text) if self.kind is Kind.ETCD else text
 
-    def wait_for_log(self, text: str, count: int = 1, deadline_s: float = READY_DEADLINE_S) -> str:
+    def wait_for_log(self, text: str, count: int = 1, deadline_s: float = DEADLINE_S) -> str:
         """Wait until `text` occurs `count` times, and return the log. Logging is asynchronous."""
         is_there = lambda: self.log_text().count(text) >= count  # noqa: E731
         wait_until(is_there, deadline_s, f"{text!r} is in the log of {self.name}")

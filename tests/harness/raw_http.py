@@ -12,7 +12,8 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import NamedTuple, Self
 
-DEADLINE_S = 30.0
+from tests.harness.deadlines import DEADLINE_S
+
 FORM_HEAD = b"Content-Type: application/x-www-form-urlencoded\r\n"
 # Errors from a send or a half-close after the server has responded and closed.
 _CLOSED = {errno.EPIPE, errno.ECONNRESET, errno.ENOTCONN}
@@ -233,6 +234,6 @@ def small_buffer(port: int) -> socket.socket:
     """Return a connection with a small receive buffer."""
     sock = socket.socket()
     sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
-    sock.settimeout(30)
+    sock.settimeout(DEADLINE_S)
     sock.connect(("127.0.0.1", port))
     return sock

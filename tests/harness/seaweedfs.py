@@ -24,13 +24,14 @@ from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
 from tests.acceptance.environment import run_or_skip
+from tests.harness.deadlines import scaled
 from tests.harness.metrics import metrics
 from tests.harness.ports import free_port
 from tests.harness.process import ROOT, ServerError, tied_to_parent, wait_until
 
 VERSION = "4.18"
 INSTALLED = ROOT / "build" / f"seaweedfs-{VERSION}"
-READY_DEADLINE_S = 90.0
+READY_DEADLINE_S = scaled(90)
 BUCKET = "backups"
 ACCESS_KEY, SECRET_KEY = "test-writer", "test-writer-secret"
 #: A second identity, which may only list and read.

@@ -11,7 +11,15 @@ from typing import Any, Self
 from etcdpy.base.condition import HEADER
 from tests.harness.certificates import Authority, Pair, client_context
 from tests.harness.client import Connection, NotSentError
-from tests.harness.process import READY_DEADLINE_S, Kind, Member, wait_until
+from tests.harness.deadlines import DEADLINE_S
+from tests.harness.process import Kind, Member, wait_until
+from tests.harness.timers import (
+    CAMPAIGN_AT_ONCE,
+    STEADY,
+    choose_steady,
+    wait_for_latest_level,
+    will_log_latest_level,
+)
 
 UNANSWERED = (NotSentError, OSError, http.client.HTTPException)
 
@@ -47,7 +55,9 @@ class SecureMember(Member):
     def initial_cluster(self) -> str:
         return ",".join(self.peers) or super().initial_cluster
 
-    def connect(self, tls: ssl.SSLContext | None = None, *, deadline_s: float = 10.0) -> Connection:
+    def connect(
+        self, tls: ssl.SSLContext | None = None, *, deadline_s: float = DEADLINE_S
+    ) -> Connection:
         """Return a connection that uses the member's `tls` context."""
         return Connection(self.client_url, deadline_s, tls or self.tls)
 
@@ -69,7 +79,7 @@ def wait_for_condition(member: SecureMember, text: str) -> str:
             return False
         return text in seen[0]
 
-    wait_until(is_shown, READY_DEADLINE_S, f"the condition has {text!r}")
+    wait_until(is_shown, DEADLINE_S, f"the condition has {text!r}")
     return seen[0]
 
 
@@ -119,7 +129,15 @@ class Files:
 class SecureCluster:
     """A cluster whose members use TLS."""
 
-    def __init__(self, kind: Kind, directory: Path, size: int, *options: str, tls: ssl.SSLContext):
+    def __init__(
+        self,
+        kind: Kind,
+        directory: Path,
+        size: int,
+        *options: str,
+        tls: ssl.SSLContext,
+        steady: bool | None = None,
+    ):
         self.members = [
             SecureMember(
                 kind, directory / f"m{n}", *options, name=f"m{n}", tls=tls, has_peer_tls=True
@@ -127,6 +145,14 @@ class SecureCluster:
             for n in range(size)
         ]
         self.introduce()
+        self._choose_timers(choose_steady(kind, options, steady))
+
+    def _choose_timers(self, is_steady: bool) -> None:
+        self._is_steady = is_steady
+        if is_steady and self.members:
+            for member in self.members:
+                member.options = (*STEADY, *member.options)
+            self.members[0].shortcuts |= CAMPAIGN_AT_ONCE
 
     def introduce(self) -> None:
         """Give each member the list of all members."""
@@ -135,10 +161,13 @@ class SecureCluster:
             member.peers = peers
 
     def start(self) -> Self:
+        awaits_level = self._is_steady and will_log_latest_level(self.members)
         for member in self.members:
             member.launch()
         for member in self.members:
-            member.wait_ready(READY_DEADLINE_S)
+            member.wait_ready()
+        if awaits_level:
+            wait_for_latest_level(self.members)
         return self
 
     def wait_agreed(self, path: str, value: str) -> None:
@@ -150,7 +179,7 @@ class SecureCluster:
                 for m in self.members
             )
 
-        wait_until(is_agreed, READY_DEADLINE_S, "all members agree")
+        wait_until(is_agreed, DEADLINE_S, "all members agree")
 
     def __enter__(self) -> Self:
         return self

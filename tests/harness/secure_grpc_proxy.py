@@ -3,6 +3,7 @@
 import ssl
 
 from tests.harness.client import Connection
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.proxy import GrpcProxy
 
 
@@ -15,5 +16,5 @@ class SecureProxy(GrpcProxy):
     def client_url(self) -> str:
         return f"https://{self.address}"
 
-    def connect(self, *, deadline_s: float = 10.0) -> Connection:
+    def connect(self, *, deadline_s: float = DEADLINE_S) -> Connection:
         return Connection(self.client_url, deadline_s, self.tls)

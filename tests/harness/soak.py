@@ -7,8 +7,6 @@ from contextlib import contextmanager
 
 SOAK_S = float(os.environ.get("ETCDPY_SOAK_S", "1800"))
 STRIKES = 6  # in one round
-#: The longest that one round may take after the time is up.
-ROUND_DEADLINE_S = 600
 
 
 def draw_seed() -> str:

@@ -20,10 +20,10 @@ from pathlib import Path
 from typing import Any
 
 from tests.harness import cheap_hashes
+from tests.harness.deadlines import DEADLINE_S
 
 ROOT = Path(__file__).resolve().parents[2]
 TEMPLATES = 2
-START_DEADLINE_S = 60.0
 PR_SET_CHILD_SUBREAPER = 36
 _PROGRAM = Path(__file__).with_name("template_process.py")
 #: Environment variables with these names are read at import time.
@@ -112,7 +112,7 @@ def _load(early: _Variables, turn: int) -> socket.socket:
 
 def _start(environment: Mapping[str, str]) -> socket.socket:
     ours, its = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
-    ours.settimeout(START_DEADLINE_S)
+    ours.settimeout(DEADLINE_S)
     with its:
         arguments = [_PROGRAM, str(os.getpid()), str(its.fileno())]
         process = spawn(arguments, env=environment, pass_fds=[its.fileno()])

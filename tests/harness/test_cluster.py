@@ -6,7 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.harness.cluster import CHANGE_DEADLINE_S, Cluster
+from tests.harness.cluster import Cluster
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.plugin import ORIGINAL_FIRST
 from tests.harness.process import Kind, wait_until
 
@@ -42,7 +43,7 @@ def test_a_member_joins_and_the_leader_leaves(cluster: Cluster) -> None:
     def is_removal_applied() -> bool:
         return len(cluster.request_any("GET", "/v2/members").json()["members"]) == 3
 
-    wait_until(is_removal_applied, CHANGE_DEADLINE_S, "three members are listed")
+    wait_until(is_removal_applied, DEADLINE_S, "three members are listed")
     assert cluster.leader() in cluster.members
 
 

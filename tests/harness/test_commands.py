@@ -9,7 +9,7 @@ import psutil
 import pytest
 
 from tests.harness.commands import ETCDCTL
-from tests.harness.process import READY_DEADLINE_S
+from tests.harness.deadlines import DEADLINE_S
 
 
 def test_a_command_gets_its_variables_and_returns_its_output_and_status():
@@ -23,13 +23,13 @@ def test_a_command_gets_its_variables_and_returns_its_output_and_status():
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGKILL], ids=lambda one: one.name)
 def test_a_signal_for_the_launcher_ends_the_fork(number):
     with socket.create_server(("127.0.0.1", 0)) as silent:
-        silent.settimeout(READY_DEADLINE_S)
+        silent.settimeout(DEADLINE_S)
         words = [f"--endpoints=127.0.0.1:{silent.getsockname()[1]}", "--dial-timeout=1h"]
         command = [*ETCDCTL, *words, "--command-timeout=1h", "get", "a"]
         with subprocess.Popen(command) as launcher, silent.accept()[0] as connection:
             assert not psutil.Process(launcher.pid).net_connections()
             launcher.send_signal(number)
-            connection.settimeout(READY_DEADLINE_S)
+            connection.settimeout(DEADLINE_S)
             while connection.recv(1024):
                 pass
         assert launcher.returncode == -number

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.harness.cluster import Cluster, ClusterMember
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.link_proxy import Cut, Rule
 from tests.harness.links import Links, between, isolation
 from tests.harness.plugin import ORIGINAL_FIRST
@@ -15,7 +16,6 @@ from tests.harness.process import wait_until
 
 pytest_plugins = ("tests.harness.plugin",)
 
-DEADLINE_S = 20.0
 #: Neither a stall nor the one-way cut may cause an election before a write is done.
 TIMERS = ("--heartbeat-interval=50", "--election-timeout=2000")
 

@@ -9,6 +9,7 @@ from threading import Thread
 
 import pytest
 
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.loop_disk import LoopDisk, LoopDiskError, open_or_skip
 from tests.harness.process import ROOT, wait_until
 
@@ -67,7 +68,7 @@ def test_a_stalled_disk_blocks_writes_until_the_end_of_the_stall(disk: LoopDisk)
         writer.start()
         writer.join(0.2)
         assert writer.is_alive()
-    writer.join(30)
+    writer.join(DEADLINE_S)
     assert (disk.path / "file").read_bytes() == DATA
 
 
@@ -75,7 +76,7 @@ def test_closing_detaches_the_device_and_deletes_the_image(disk: LoopDisk) -> No
     disk.cut_power()
     assert is_attached(disk.image)
     disk.close()
-    wait_until(lambda: not is_attached(disk.image), 30, "the device is detached")
+    wait_until(lambda: not is_attached(disk.image), DEADLINE_S, "the device is detached")
     assert not list(disk.image.parent.iterdir())
 
 
@@ -84,7 +85,7 @@ def test_the_disk_of_a_killed_process_is_thawed_and_detached(disk: LoopDisk) -> 
     command = [sys.executable, "-c", DIES_WHILE_FROZEN, str(disk.image.parent)]
     assert subprocess.run(command, cwd=ROOT, check=False).returncode == -9
     # A frozen file system would keep its device attached even after it was unmounted.
-    wait_until(lambda: not is_attached(disk.image), 30, "the device is detached")
+    wait_until(lambda: not is_attached(disk.image), DEADLINE_S, "the device is detached")
 
 
 def test_a_disk_that_is_not_mounted_leaves_the_enclosing_file_system_alone(disk: LoopDisk) -> None:

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.ports import (
     BLOCK_PORTS,
     EPHEMERAL_ELSEWHERE,
@@ -94,7 +95,7 @@ def test_a_killed_run_releases_its_ports(tmp_path: Path) -> None:
             ports.draw()
         run.kill()
         run.wait()
-        wait_until(lambda: ports.draw() in block, 5, "a port of the ended run")
+        wait_until(lambda: ports.draw() in block, DEADLINE_S, "a port of the ended run")
 
 
 def test_ports_are_outside_the_ephemeral_range() -> None:

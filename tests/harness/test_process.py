@@ -11,6 +11,7 @@ import psutil
 import pytest
 
 from tests.harness.cluster import request_json
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import (
     ROOT,
     Kind,
@@ -60,7 +61,7 @@ def test_a_server_dies_with_a_killed_test_run(tmp_path: Path, what: str) -> None
         child = int(run.stdout.readline())
         assert is_alive(child)
         run.kill()
-    wait_until(lambda: not is_alive(child), 10, "the end of the child")
+    wait_until(lambda: not is_alive(child), DEADLINE_S, "the end of the child")
 
 
 def test_limits_reach_the_command() -> None:

@@ -12,7 +12,8 @@ from enum import StrEnum
 from etcdpy.store.directory.layout import QUARANTINE_NAME
 from tests.harness import raw_http
 from tests.harness.cluster import Cluster, ClusterMember
-from tests.harness.healing import DEADLINE_S, wait_for_reason
+from tests.harness.deadlines import DEADLINE_S
+from tests.harness.healing import wait_for_reason
 from tests.harness.link_proxy import UNIDENTIFIED
 from tests.harness.loop_disk import open_or_skip
 from tests.harness.process import Kind, wait_until

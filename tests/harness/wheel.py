@@ -12,11 +12,12 @@ from pathlib import Path
 import pytest
 from packaging.requirements import Requirement
 
+from tests.harness.deadlines import scaled
 from tests.harness.process import ROOT, Member
 
 #: What a build reads.
 SOURCES = ("etcdpy", "etcdpy_pytest", "docs", "pyproject.toml", "setup.py", "README.md", "LICENSE")
-DEADLINE_S = 120
+DEADLINE_S = scaled(120)
 
 
 class InstalledMember(Member):

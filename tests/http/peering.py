@@ -30,12 +30,12 @@ from etcdpy.server.router import Router
 from etcdpy.server.v2.routes import ExchangeRoute
 from etcdpy.store.markers.peer_records import AdmissionState, Records
 from etcdpy.store.snapshots.file_format import PackedRows
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.ports import free_port
 from tests.http.backend import TreeBackend
 from tests.http.server import listen
 
 CLUSTER_ID = 0xC1
-DEADLINE_S = 10.0
 #: Short enough to keep the tests fast, and long enough for a loaded machine.
 LIMITS = PeerLimits(
     ping_interval_s=0.05,

@@ -15,8 +15,9 @@ from etcdpy.server.v3.gateway.paths import METHODS
 from tests.conformance.v3.recordings import Script
 from tests.harness.background import Background
 from tests.harness.client import FORM
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.ports import free_port
-from tests.harness.process import READY_DEADLINE_S, Member, wait_until
+from tests.harness.process import Member, wait_until
 from tests.integration.auth_setup import REJECTING, REJECTION, REQUESTS, http_requests
 from tests.integration.permissions import ROUTES, RPCS, Needs
 
@@ -60,7 +61,7 @@ class AnonymousClient(Background):
         """Wait until a member that serves has responded to every request, and judge all so far."""
         known = self._round
         is_done = lambda: self._violations or self._whole_round > known  # noqa: E731
-        wait_until(is_done, READY_DEADLINE_S, "every anonymous request gets a response")
+        wait_until(is_done, DEADLINE_S, "every anonymous request gets a response")
         assert not self._violations, [one.request for one in self._violations]
 
     def _run(self) -> None:

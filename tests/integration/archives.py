@@ -22,6 +22,7 @@ from etcdpy.base.reported_version import ReportedVersion
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.harness.blocking_client import BlockingClient
 from tests.harness.client import HttpResponse
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import ROOT as SOURCES
 from tests.harness.process import Kind, Member, wait_until
 from tests.harness.releases import unpack_release
@@ -108,7 +109,7 @@ class StoredMember(Member):
             return reply.status.is_ok
 
         with BlockingClient([self.client_url]) as client:
-            wait_until(has_succeeded, 30.0, method)
+            wait_until(has_succeeded, DEADLINE_S, method)
         return kind.FromString(replies[-1])
 
     def v3_state(self) -> dict[str, Any]:
@@ -172,7 +173,7 @@ def start(directory: Path, size: int, sources: Path = SOURCES) -> Sequence[Store
         for member in members:
             member.wait_ready()
             if sources == SOURCES:
-                wait_until(member.knows_version, 30.0, "the cluster's version")
+                wait_until(member.knows_version, DEADLINE_S, "the cluster's version")
     except BaseException:
         kill(members)
         raise

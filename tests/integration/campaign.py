@@ -18,6 +18,7 @@ from typing import Any, Self
 from etcdpy.server.settings.flags.member import DEFAULT_CATCH_UP_COUNT
 from tests.harness.client import HttpResponse
 from tests.harness.cluster import Cluster, ClusterMember
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, wait_until
 from tests.integration import nemesis, recovered, v2_checker
 from tests.integration.flood import Flood
@@ -43,8 +44,6 @@ from tests.sizes.draws import NO_PADDING, Padding
 from tests.sizes.writes import Reach
 
 FAST = ("--heartbeat-interval", "50", "--election-timeout", "500")
-SETTLE_DEADLINE_S = 60.0
-JOIN_DEADLINE_S = 30.0
 #: A cluster is idle once nothing has changed for this long.
 REST_S = 0.5
 TRACEBACK = "Traceback (most recent call last)"
@@ -178,7 +177,14 @@ def run_round(kind: Kind, directory: Path, plan: Plan) -> Tally:
     with (
         Clients() as clients,
         Cluster(
-            kind, directory, plan.size, *options, links=True, clocks=True, seed=plan.label
+            kind,
+            directory,
+            plan.size,
+            *options,
+            links=True,
+            clocks=True,
+            seed=plan.label,
+            steady=False,
         ) as c,
     ):
         try:
@@ -248,7 +254,7 @@ class Clients:
 
 def _join(threads: Iterable[Thread]) -> None:
     for thread in threads:
-        thread.join(JOIN_DEADLINE_S)
+        thread.join(DEADLINE_S)
         assert not thread.is_alive(), f"{thread.name} is still waiting for a response"
 
 
@@ -273,15 +279,15 @@ class Round:
         self._floods, self._fault_counts = injector.floods, injector.counts
         self.begin()
         if self._plan.awaits_v3:
-            wait_until(self._clients.robust.acknowledged_count, SETTLE_DEADLINE_S, "v3 is served")
+            wait_until(self._clients.robust.acknowledged_count, DEADLINE_S, "v3 is served")
         for strike in self._plan.strikes:
             time.sleep(strike.delay_s)
             injector.strike(strike.faults, strike.hold_s)
         work_count, work_min = self._clients.work_count, self._plan.work_min
-        wait_until(lambda: work_count() >= work_min, SETTLE_DEADLINE_S, "enough work to judge")
+        wait_until(lambda: work_count() >= work_min, DEADLINE_S, "enough work to judge")
         if work_min and plan.has_leases:
             held = self._clients.robust.history.held_until_s
-            wait_until(lambda: bool(held), SETTLE_DEADLINE_S, "a lease is granted")
+            wait_until(lambda: bool(held), DEADLINE_S, "a lease is granted")
         return self.end()
 
     def begin(self) -> None:
@@ -319,7 +325,7 @@ class Round:
         last = self._write(OperationKind.CREATE, QUEUE + b"/last", b"last", "POST", QUEUE.decode())
         for watch in watches:
             end = last - 1 if watch.path == "/k" else last
-            wait_until(partial(watch.has_seen, end), SETTLE_DEADLINE_S, f"{watch} at {end}")
+            wait_until(partial(watch.has_seen, end), DEADLINE_S, f"{watch} at {end}")
             watch.ending.set()
         response = self._read_all()
         files = dict(_files(response.json()["node"]))
@@ -338,7 +344,9 @@ class Round:
         operation = self._record.call(ask, key, value)
         form = None if value is None else {"value": value.decode()}
         leader = self._cluster.leader()
-        response = parse(operation, leader.request(method, f"/v2/keys{path}", form, deadline_s=30))
+        response = parse(
+            operation, leader.request(method, f"/v2/keys{path}", form, deadline_s=DEADLINE_S)
+        )
         assert response is not None, f"{operation} through {leader.name}, with no fault active"
         self._record.record_response(operation, response)
         return response.index
@@ -413,7 +421,7 @@ def wait_until_idle(cluster: Cluster) -> int:
         time.sleep(REST_S)
         return [state(member) for member in cluster.members] == first
 
-    wait_until(is_idle, SETTLE_DEADLINE_S, "all members at rest with equal trees")
+    wait_until(is_idle, DEADLINE_S, "all members at rest with equal trees")
     return max(header(member, "x-raft-term") for member in cluster.members)
 
 

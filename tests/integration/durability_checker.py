@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from tests.harness.client import Connection
+from tests.harness.deadlines import DEADLINE_S
 from tests.integration.load import QUEUE, Action, File, Write, parse_file
 
 
@@ -23,7 +24,7 @@ class Tree:
 
 def read_tree(url: str) -> Tree:
     """Read the whole tree of the member at `url`."""
-    with Connection(url, deadline_s=30.0) as connection:
+    with Connection(url, deadline_s=DEADLINE_S) as connection:
         response = connection.request("GET", "/v2/keys/?recursive=true&sorted=true")
     return Tree(response.index, dict(_files(response.json()["node"])))
 

@@ -4,13 +4,13 @@ import threading
 
 from tests.harness.client import Connection
 from tests.harness.cluster import Cluster, ClusterMember
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.link_proxy import Cut
 from tests.harness.links import isolation
 
 #: A short log tail, so that a follower soon needs a snapshot.
 TAIL_COUNT = 300
 SHORT_TAIL = ("--experimental-snapshot-catchup-entries", str(TAIL_COUNT))
-DEADLINE_S = 60.0
 CONNECTIONS = 16
 INSTALLED = "finished applying incoming snapshot"
 RECEIVING = "receiving database snapshot"

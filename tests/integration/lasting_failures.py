@@ -18,12 +18,12 @@ from etcdpy.pb import rpc_pb2 as rpc
 from tests.harness.blocking_client import BlockingClient
 from tests.harness.certificates import client_context
 from tests.harness.cluster import Cluster
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, Member, wait_until
 from tests.harness.proxy import GrpcProxy, Proxy
 from tests.harness.seaweedfs import s3_environment
 from tests.harness.secure import UNANSWERED, Files, SecureMember
 
-DEADLINE_S = 30.0
 #: A snapshot every so many writes, so that the Raft log in memory is level after a short time.
 SNAPSHOTS = "--snapshot-count=200"
 
@@ -116,7 +116,7 @@ def unknown_certificate(directory: Path, prepare: Prepare) -> Iterator[Scene]:
 
 @contextmanager
 def _three_members(directory: Path, prepare: Prepare, *, is_one_down: bool) -> Iterator[Scene]:
-    with Cluster(Kind.ETCDPY, directory, 3, SNAPSHOTS) as cluster:
+    with Cluster(Kind.ETCDPY, directory, 3, SNAPSHOTS, steady=False) as cluster:
         for member in cluster.all:
             prepare(member)
         leader = cluster.start().leader()

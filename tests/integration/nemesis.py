@@ -14,6 +14,7 @@ from contextlib import AbstractContextManager, ExitStack, contextmanager, nullco
 from enum import StrEnum
 
 from tests.harness.cluster import Cluster, ClusterMember
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.link_proxy import Cut, Pair, Rule
 from tests.harness.links import between
 from tests.harness.metrics import raft_metric
@@ -21,7 +22,6 @@ from tests.harness.process import ServerError, wait_until
 from tests.integration.flood import Flood
 from tests.integration.v2_record import Record
 
-RECOVERY_DEADLINE_S = 60.0
 INSTALLED = "finished applying incoming snapshot"
 #: The number of writes while a busy leader is killed, and how many of them precede the kill.
 BUSY_COUNT, BUSY_BEFORE = 600, (50, 400)
@@ -149,8 +149,8 @@ class Nemesis:
         self.check_alive()
         for member in self._cluster.members:
             self._launch(member)
-        self._cluster.wait_ready(RECOVERY_DEADLINE_S)
-        self._cluster.leader(RECOVERY_DEADLINE_S)
+        self._cluster.wait_ready(DEADLINE_S)
+        self._cluster.leader(DEADLINE_S)
         for member in self._cluster.members:
             self._await_write(member)
         for member, before in self._behind.items():
@@ -209,7 +209,7 @@ class Nemesis:
         """Kill the leader during large batches of writes that arrive through any member."""
         leader, before = self._leader(), self._random.randrange(*BUSY_BEFORE)
         with self._flood(self._cluster.client_urls, BUSY_COUNT) as flood:
-            wait_until(lambda: flood.acknowledged >= before, RECOVERY_DEADLINE_S, "a busy leader")
+            wait_until(lambda: flood.acknowledged >= before, DEADLINE_S, "a busy leader")
             with self._kill([leader]):
                 time.sleep(self._random.uniform(0.0, 0.5))
         yield
@@ -263,7 +263,7 @@ class Nemesis:
             if code != -signal.SIGTERM:
                 self._record.add_fault(f"{member.name} ended with {code} on SIGTERM")
             self._launch(member)
-            member.wait_ready(RECOVERY_DEADLINE_S)
+            member.wait_ready(DEADLINE_S)
         yield
 
     @contextmanager
@@ -380,7 +380,7 @@ class Nemesis:
             time.sleep(self._random.uniform(0.1, 1.0))
             self._end(joining)
             self._launch(joining)
-        joining.wait_ready(RECOVERY_DEADLINE_S)
+        joining.wait_ready(DEADLINE_S)
 
     def _remove(self, leaving: ClusterMember) -> None:
         """Remove a member. It exits by itself, either at once or when it is back."""
@@ -395,7 +395,7 @@ class Nemesis:
             ways = [nullcontext]
         with self._random.choice(ways)():
             self._cluster.remove(leaving, through=self._random.sample(remaining, len(remaining)))
-        code = leaving.wait_exit(RECOVERY_DEADLINE_S)
+        code = leaving.wait_exit(DEADLINE_S)
         if code != 0:
             self._record.add_fault(f"{leaving.name} was removed and ended with {code}")
 
@@ -407,7 +407,7 @@ class Nemesis:
             response = member.try_request("PUT", "/v2/keys/alive", form, deadline_s=2.0)
             return response is not None and response.status in (200, 201)
 
-        wait_until(is_acknowledged, RECOVERY_DEADLINE_S, f"a write through {member.name}")
+        wait_until(is_acknowledged, DEADLINE_S, f"a write through {member.name}")
 
 
 def _installs(member: ClusterMember) -> int:

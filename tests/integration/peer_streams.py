@@ -3,9 +3,8 @@
 import socket
 
 from etcdpy.cluster.peers.protocol import STREAM_PATH, STREAM_SEED, Identity, handshake_headers
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Member
-
-DEADLINE_S = 10.0
 
 
 def open_stream(member: Member, identity: Identity, to: int) -> tuple[socket.socket, bytes]:

@@ -23,8 +23,9 @@ from etcdpy.pb import kv_pb2
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.harness.blocking_client import BlockingClient
 from tests.harness.cluster import Cluster
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, wait_until
-from tests.integration.campaign import SETTLE_DEADLINE_S, Plan, RoundFailedError
+from tests.integration.campaign import Plan, RoundFailedError
 from tests.integration.nemesis import Nemesis
 from tests.integration.v2_record import Record
 
@@ -206,7 +207,9 @@ def _record(changes: list[Change], event: etcdpy.Event | None) -> None:
 def run_round(kind: Kind, directory: Path, plan: Plan) -> Counter[str]:
     """Run the faults of `plan` on a new cluster; return the tally. Raises: RoundFailedError."""
     options, seed = plan.options, plan.label
-    with Cluster(kind, directory, plan.size, *options, links=True, clocks=True, seed=seed) as c:
+    with Cluster(
+        kind, directory, plan.size, *options, links=True, clocks=True, seed=seed, steady=False
+    ) as c:
         try:
             return _run(c.start(), plan)
         except BaseException as error:
@@ -230,14 +233,14 @@ def _run(cluster: Cluster, plan: Plan) -> Counter[str]:
             _await_progress(observed, [*writers, *watchers])
             load.writes_end.set()
             for writer in writers:
-                writer.result(SETTLE_DEADLINE_S)
+                writer.result(DEADLINE_S)
             history = replay(cluster.leader().client_url)
             wait_until(
                 lambda: (
                     any(watcher.done() for watcher in watchers)
                     or min(map(_next_revision, observed.watched.values())) > history[-1].revision
                 ),
-                SETTLE_DEADLINE_S,
+                DEADLINE_S,
                 "the watches have caught up",
             )
         finally:
@@ -266,7 +269,7 @@ def _await_progress(observed: Observed, loops: Sequence[Future[None]]) -> None:
                 loop.result()
         return any(write.revision and b" " in write.value for write in observed.writes[count:])
 
-    wait_until(has_progressed, SETTLE_DEADLINE_S, "a client writes under the lock")
+    wait_until(has_progressed, DEADLINE_S, "a client writes under the lock")
 
 
 def replay(url: str) -> list[Change]:
@@ -275,8 +278,8 @@ def replay(url: str) -> list[Change]:
     create = rpc.WatchCreateRequest(key=PREFIX, range_end=PREFIX[:-1] + b"0", start_revision=1)
     with BlockingClient([url]) as client:
         put = rpc.PutRequest(key=END).SerializeToString()
-        assert client.call("/etcdserverpb.KV/Put", put, timeout_s=SETTLE_DEADLINE_S).status.is_ok
-        stream = client.open("/etcdserverpb.Watch/Watch", timeout_s=SETTLE_DEADLINE_S)
+        assert client.call("/etcdserverpb.KV/Put", put, timeout_s=DEADLINE_S).status.is_ok
+        stream = client.open("/etcdserverpb.Watch/Watch", timeout_s=DEADLINE_S)
         stream.send(rpc.WatchRequest(create_request=create).SerializeToString())
         while (message := stream.receive()) is not None:
             for event in rpc.WatchResponse.FromString(message).events:

@@ -5,9 +5,9 @@ from collections.abc import Iterable
 from pathlib import Path
 from threading import Thread
 
+from tests.harness.deadlines import DEADLINE_S
 from tests.integration.sessions import Targets
 from tests.robustness import Traffic, Workload, check, check_log, read_log
-from tests.robustness.workload import FINISH_DEADLINE_S
 
 PREFIX = b"robust/"
 #: Members need this flag, or they send a progress notification only every ten minutes.
@@ -31,7 +31,7 @@ class RobustClients:
         """Return how many requests have succeeded."""
         return sum(call.response is not None for call in self.history.calls)
 
-    def finish(self, deadline_s: float = FINISH_DEADLINE_S) -> None:
+    def finish(self, deadline_s: float = DEADLINE_S) -> None:
         """End the workload on a healthy cluster."""
         self._end_requests()
         asyncio.run_coroutine_threadsafe(self.workload.finish(deadline_s), self._loop).result()

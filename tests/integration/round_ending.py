@@ -12,13 +12,14 @@ from etcdpy.pb.errors import LEASE_EXISTS, REQUEST_TOO_LARGE, TOO_MANY_OPERATION
 from etcdpy.store.snapshots.file_format import BLOCK_BYTES
 from tests.harness.blocking_client import BlockingClient
 from tests.harness.cluster import Cluster
+from tests.harness.deadlines import scaled
 from tests.harness.process import Kind, Member, ServerError, run_to_end
 from tests.robustness.statuses import UNKNOWN, is_retryable
 from tests.sizes.draws import draw_bytes, near_bytes
 from tests.sizes.round_trips import differences
 from tests.sizes.writes import SHAPES, Reach, large_at_the_seam
 
-DEADLINE_S = 120.0
+DEADLINE_S = scaled(120)
 PAGE_KEYS = 500
 PATHS = {
     command.PUT: "KV/Put",

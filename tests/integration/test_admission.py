@@ -13,13 +13,13 @@ import pytest
 from etcdpy import Client
 from etcdpy.base.levels import LATEST, V3_ENGINE
 from tests.harness.cluster import UNANSWERED, Cluster, ClusterMember
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.healing import wipe
 from tests.harness.metrics import metrics
 from tests.harness.process import Kind, wait_until
 from tests.harness.releases import PREVIOUS, PREVIOUS_LEVEL, unpack_release
 from tests.integration.campaign import FAST
 
-DEADLINE_S = 30.0
 OPTIONS = (*FAST, "--strict-reconfig-check=false")
 KEYS = [f"/key/{number:02}" for number in range(20)]
 REJECTED = "has already been bootstrapped"
@@ -28,14 +28,14 @@ NO_ADMISSION = "too few other members have admitted it"
 
 @pytest.fixture
 def cluster(tmp_path: Path) -> Iterator[Cluster]:
-    with Cluster(Kind.ETCDPY, tmp_path, 3, *OPTIONS) as cluster:
+    with Cluster(Kind.ETCDPY, tmp_path, 3, *OPTIONS, steady=False) as cluster:
         yield cluster
 
 
 @pytest.fixture
 def grown(tmp_path: Path) -> Iterator[Cluster]:
     """A cluster that has grown from one member to three, as kubeadm builds it."""
-    with Cluster(Kind.ETCDPY, tmp_path, 1, *OPTIONS) as cluster:
+    with Cluster(Kind.ETCDPY, tmp_path, 1, *OPTIONS, steady=False) as cluster:
         cluster.start()
         for _ in range(2):
             cluster.restart([cluster.add()])

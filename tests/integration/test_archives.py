@@ -18,6 +18,7 @@ from etcdpy.server.member.servers import Listeners
 from etcdpy.server.settings.config import Config
 from etcdpy.store.directory.datadir import DataDir
 from etcdpy.store.disk.files import UnsyncedFiles
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.local_member import ANY_PORT, put, run, until
 from tests.harness.process import wait_until
 from tests.integration.archives import EMPTY, LOGINS, StoredMember, kill, start, unpack
@@ -68,7 +69,7 @@ def test_members_of_an_earlier_release_start_and_accept_writes(
 def take_snapshot_after(line: str, members: Sequence[StoredMember]) -> None:
     """Wait until the members log `line`, and write until each has a later snapshot."""
     for member in members:
-        member.wait_for_log(line, deadline_s=30.0)
+        member.wait_for_log(line, deadline_s=DEADLINE_S)
         assert {path.name for path in member.data_dir.iterdir()} == MIGRATED
 
     def have_snapshots() -> bool:
@@ -77,7 +78,7 @@ def take_snapshot_after(line: str, members: Sequence[StoredMember]) -> None:
         since = (member.log_text().partition(line)[2] for member in members)
         return all("saved snapshot" in text.partition("start to snapshot")[2] for text in since)
 
-    wait_until(have_snapshots, 30.0, "snapshots at the latest level")
+    wait_until(have_snapshots, DEADLINE_S, "snapshots at the latest level")
 
 
 class CopyingFiles(UnsyncedFiles):

@@ -10,9 +10,9 @@ import pytest
 
 from tests.harness.client import Connection, HttpResponse
 from tests.harness.cluster import Cluster, ClusterMember
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, wait_until
 
-DEADLINE_S = 20.0
 # So that a restart begins with a snapshot.
 OPTIONS = ("--snapshot-count", "20")
 KEY = "/v2/keys/app/x"

@@ -13,6 +13,7 @@ import pytest
 from etcdpy import Client
 from tests.harness.auth_requests import FAST_HASHES, basic, etcdctl, http, succeed
 from tests.harness.certificates import client_context
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.originals import find_original, preferring, version_of
 from tests.harness.process import Kind, Member, wait_until
 from tests.harness.saved_v2 import read_saved_v2
@@ -157,17 +158,17 @@ def test_python_etcd_gets_a_lock_that_was_held_in_the_snapshot(tmp_path, is_rele
         holder.client = python_etcd.Client(port=restored.start().client_port)
         acquired = pool.submit(python_etcd.Lock(Waiter(port=restored.client_port), "job").acquire)
         if not is_released_early:
-            wait_until(is_waiting, 60, "the waiter's watch")
+            wait_until(is_waiting, DEADLINE_S, "the waiter's watch")
             assert not acquired.done(), acquired.result()
             holder.release()
-        assert acquired.result(60)
+        assert acquired.result(DEADLINE_S)
 
 
 @pytest.mark.parametrize("line", ["3.4", "3.5"])
 def test_etcd_serves_a_backup_and_it_comes_back_equal(source, backup, tmp_path, line):
     def run(program: str, *arguments: object) -> str:
         return subprocess.check_output(
-            [program, *map(str, arguments)], env={}, text=True, timeout=60
+            [program, *map(str, arguments)], env={}, text=True, timeout=DEADLINE_S
         )
 
     again = tmp_path / "again.db"

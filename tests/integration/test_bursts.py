@@ -19,6 +19,7 @@ import pytest
 from etcdpy.http.grpc.messages import pack
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.harness import go
+from tests.harness.deadlines import scaled
 from tests.harness.link_proxy import UNIDENTIFIED, Rule
 from tests.harness.links import Links
 from tests.harness.process import Kind, Launcher, Member
@@ -28,7 +29,7 @@ pytest_plugins = ("tests.harness.plugin",)
 pytestmark = pytest.mark.soak
 
 MB = 1_000_000
-DEADLINE_S = 120
+DEADLINE_S = scaled(120)
 OVERLOADED = ("etcdserver: request timed out", "etcdserver: too many requests")
 PUT, RANGE = "/etcdserverpb.KV/Put", "/etcdserverpb.KV/Range"
 

@@ -11,10 +11,10 @@ from pathlib import Path
 import pytest
 
 from tests.harness.cluster import Cluster, ClusterMember
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.link_proxy import Rule
 from tests.harness.process import Kind, wait_until
 from tests.integration.lagging import (
-    DEADLINE_S,
     INSTALLED,
     RECEIVING,
     SHORT_TAIL,

@@ -7,7 +7,7 @@ import pytest
 
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.harness.blocking_client import BlockingClient
-from tests.harness.healing import DEADLINE_S
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.prelude import PreludeMember
 from tests.harness.process import Kind, wait_until
 

@@ -6,9 +6,10 @@ import grpc
 import pytest
 
 from etcdpy.pb import rpc_pb2
-from tests.conformance.v3.player import DEADLINE_S, Player
+from tests.conformance.v3.player import Player
 from tests.conformance.v3.recordings import Script
 from tests.harness.client import Connection
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.ports import free_port
 from tests.harness.process import Kind, Member
 from tests.integration.auth_setup import ANONYMOUS, PLAIN, REQUESTS, AuthSetup, http_requests

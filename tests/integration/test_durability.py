@@ -19,6 +19,7 @@ from dataclasses import dataclass
 import pytest
 
 from tests.harness.client import Connection, query
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, Launcher, Member, wait_until
 from tests.harness.reference import is_at_least
 from tests.integration.durability_checker import Tree, find_faults, read_tree
@@ -32,7 +33,6 @@ pytest_plugins = ("tests.harness.plugin",)
 WRITERS = 8
 V3_TRAFFIC, V3_PACE_S = Traffic(3, kept_revisions=100, has_progress=False), 0.01
 LOAD_S = (0.1, 0.8)
-JOIN_DEADLINE_S = 20.0
 HISTORY = 1000
 # From several snapshots per round to none at all.
 SNAPSHOT_COUNTS = (20, 100, 700, 100_000)
@@ -79,11 +79,11 @@ def write_until_stopped(member: Member, plan: Round, v3: RobustClients) -> list[
         return count > WRITERS and v3.acknowledged_count() > v3_count + 1
 
     time.sleep(plan.load_s)
-    wait_until(has_load, JOIN_DEADLINE_S, "writes of both APIs")
+    wait_until(has_load, DEADLINE_S, "writes of both APIs")
     ending.set()
     assert member.stop(plan.ending) == -plan.ending
     for thread in writers:
-        thread.join(JOIN_DEADLINE_S)
+        thread.join(DEADLINE_S)
         assert not thread.is_alive(), f"{thread.name} is still waiting for a response"
     faults = [fault for writer in writers for fault in writer.faults]
     assert not faults, faults[:10]

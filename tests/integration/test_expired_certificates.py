@@ -8,7 +8,8 @@ from cryptography import x509
 from etcdpy.base.manual import MANUAL
 from tests.cli.etcdctl.in_process import run
 from tests.harness.certificates import Authority, Pair, client_context
-from tests.harness.process import READY_DEADLINE_S, Kind, wait_until
+from tests.harness.deadlines import DEADLINE_S
+from tests.harness.process import Kind, wait_until
 from tests.harness.secure import Files, SecureCluster, SecureMember, wait_for_condition
 
 RUNBOOK = f"see {MANUAL}/runbooks/certificates.md"
@@ -42,14 +43,14 @@ def wait_for_hint(member: SecureMember, authority: Authority, pair: Pair | None,
         ].decode()
         return hint in seen[0]
 
-    wait_until(is_shown, READY_DEADLINE_S, f"etcdctl prints {hint!r}")
+    wait_until(is_shown, DEADLINE_S, f"etcdctl prints {hint!r}")
     return seen[0]
 
 
 def test_members_name_the_certificate_that_costs_the_quorum(tmp_path: Path) -> None:
     files = Files.make(tmp_path / "files")
     authority = files.authority
-    with SecureCluster(Kind.ETCDPY, tmp_path, 0, tls=files.context()) as cluster:
+    with SecureCluster(Kind.ETCDPY, tmp_path, 0, tls=files.context(), steady=False) as cluster:
         for name in ("m0", "m1"):
             flags = [*files.flags(), *authority.issue(name).flags("peer-")]
             flags += [f"--peer-trusted-ca-file={authority.path}"]
@@ -79,14 +80,16 @@ def test_members_name_the_certificate_that_costs_the_quorum(tmp_path: Path) -> N
         Authority(authority.directory, "other ca").issue("m1")
         wait_for_condition(second, "m0: remote error: tls: unknown certificate authority")
         authority.issue("m1")
-        second.wait_ready(READY_DEADLINE_S)
+        second.wait_ready(DEADLINE_S)
 
 
 def test_a_new_member_names_the_certificate_that_keeps_it_waiting(tmp_path: Path) -> None:
     files = Files.make(tmp_path / "files")
     peer = files.authority.issue("peer", ips=("127.0.0.9",))
     flags = [*files.flags(), *peer.flags("peer-"), f"--peer-trusted-ca-file={files.authority.path}"]
-    with SecureCluster(Kind.ETCDPY, tmp_path, 2, *flags, tls=files.context()) as cluster:
+    with SecureCluster(
+        Kind.ETCDPY, tmp_path, 2, *flags, tls=files.context(), steady=False
+    ) as cluster:
         for member in cluster.members:
             member.launch()
         text = wait_for_condition(cluster.members[0], RUNBOOK)

@@ -13,10 +13,11 @@ from pathlib import Path
 
 import pytest
 
+from tests.harness.deadlines import DEADLINE_S, LONG_DEADLINE_S
 from tests.harness.ports import free_port
 from tests.harness.process import Kind, wait_until
 from tests.harness.reference import is_at_least
-from tests.harness.soak import ROUND_DEADLINE_S, SOAK_S, STRIKES, draw_seed, reporting_seed
+from tests.harness.soak import SOAK_S, STRIKES, draw_seed, reporting_seed
 from tests.integration.campaign import (
     FAST,
     PADDING,
@@ -95,7 +96,7 @@ def test_the_clients_of_a_failed_round_are_stopped() -> None:
     unreachable = [Target("m1", f"http://127.0.0.1:{free_port()}")]
     clients = Clients()
     clients.start(lambda: unreachable, ["m1"], replace(short_plan("0", 1, []), is_current=True))
-    wait_until(lambda: clients.record.outcomes["unsent"] > 0, 10, "a request")
+    wait_until(lambda: clients.record.outcomes["unsent"] > 0, DEADLINE_S, "a request")
     with pytest.raises(ZeroDivisionError), clients:
         raise ZeroDivisionError
     assert clients.sessions
@@ -118,7 +119,7 @@ def test_the_reference_passes_the_same_test(tmp_path: Path) -> None:
 
 
 @pytest.mark.soak
-@pytest.mark.timeout(SOAK_S + ROUND_DEADLINE_S)
+@pytest.mark.timeout(SOAK_S + LONG_DEADLINE_S)
 def test_guarantees_hold_in_a_long_campaign(
     tmp_path: Path, record_property: Callable[[str, object], None]
 ) -> None:

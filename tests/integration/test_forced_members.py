@@ -6,7 +6,8 @@ import pytest
 
 from etcdpy import Client
 from tests.harness.cluster import Cluster
-from tests.harness.healing import DEADLINE_S, NO_LINGER, TIMERS
+from tests.harness.deadlines import DEADLINE_S
+from tests.harness.healing import NO_LINGER, TIMERS
 from tests.harness.process import Kind, Member
 
 FORCE = "--force-new-cluster"

@@ -26,11 +26,11 @@ from etcdpy.pb import lock_pb2 as lock
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.harness.blocking_client import BlockingClient
 from tests.harness.census_member import Census
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, Member
 from tests.harness.proxy import GrpcProxy
 from tests.harness.secure import Files, SecureMember
 
-DEADLINE_S = 30.0
 #: Leases: the first holds the lock and leads the election named `taken`.
 HOLDER, WAITER = 1, 2
 LARGE = b"v" * 1_000_000

@@ -18,12 +18,12 @@ from websockets.sync.client import connect
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.harness.client import FORM, NotSentError
 from tests.harness.cluster import Cluster
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, Member, wait_until
 from tests.harness.proxy import Proxy
 
 pytest_plugins = ("tests.harness.plugin",)
 
-DEADLINE_S = 30.0
 #: The request timeout is then 25 s, so a server that waits for a stream misses `stop`'s deadline.
 LONG_DRAIN = ("--election-timeout=10000",)
 CREATE = json.dumps({"create_request": {"key": "YQ=="}})

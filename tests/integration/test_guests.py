@@ -31,9 +31,10 @@ from etcdpy.consensus.messages import (
     SnapshotMeta,
 )
 from tests.harness.cluster import Cluster, ClusterMember
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, wait_until
 from tests.harness.unknown_peer import UnknownPeer
-from tests.integration.peer_streams import DEADLINE_S, open_stream, seed_of
+from tests.integration.peer_streams import open_stream, seed_of
 
 GUEST_ID = 0xBAD01
 SEEDS = (1,)

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.harness.deadlines import DEADLINE_S, scaled
 from tests.harness.process import ROOT, Kind, Member, wait_until
 from tests.harness.seccomp import filtered, service_calls
 
@@ -34,7 +35,7 @@ def confined(command: list[str]) -> list[str]:
 def skip_unless_confinable() -> None:
     try:
         harmless = filtered("only", service_calls(platform.machine()), ["true"])
-        subprocess.run(confined(harmless), check=True, capture_output=True, timeout=60)
+        subprocess.run(confined(harmless), check=True, capture_output=True, timeout=DEADLINE_S)
     except (OSError, ValueError, subprocess.CalledProcessError):
         pytest.skip("a test can forbid nothing here")
 
@@ -67,5 +68,7 @@ def test_a_hardened_member_ships_to_s3(tmp_path: Path) -> None:
         member.start()
         value = os.urandom(100_000).hex()  # compresses to no less than half
         assert member.request("PUT", "/v2/keys/a", {"value": value}).status == 201
-        wait_until(lambda: s3.received_bytes() > 100_000, 120, f"a backup; see {member.log_path}")
+        wait_until(
+            lambda: s3.received_bytes() > 100_000, scaled(120), f"a backup; see {member.log_path}"
+        )
         assert member.stop() == -signal.SIGTERM

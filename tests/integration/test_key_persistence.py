@@ -6,6 +6,7 @@ from etcdpy.pb import rpc_pb2 as rpc
 from tests.conformance.v3.player import Player, start
 from tests.harness.cluster import Cluster
 from tests.harness.compaction import FREQUENT_SNAPSHOTS
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, Member, wait_until
 
 COUNT = 60
@@ -72,5 +73,5 @@ def test_a_lagging_member_gets_the_keys_in_a_snapshot(tmp_path: Path) -> None:
         def has_caught_up() -> bool:
             return read_state(lagging) == expected and index_of(lagging) == index_of(leader)
 
-        wait_until(has_caught_up, 20, "the keys are there")
+        wait_until(has_caught_up, DEADLINE_S, "the keys are there")
         lagging.wait_for_log("finished applying incoming snapshot")

@@ -4,6 +4,7 @@ from pathlib import Path
 from typing import Any
 
 from tests.conformance.v3.player import Player, messages_of, path_of
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.optional_names import WITHOUT_OPTIONAL
 from tests.harness.prelude import PreludeMember
 from tests.harness.process import Kind, Member
@@ -34,7 +35,7 @@ def write_history(member: Member) -> int:
             call(player, "KV/Put", key=b"large", value=value_at(revision))
         for _ in range(SMALL_COUNT):
             last = call(player, "KV/Put", key=b"small").header.revision
-    member.wait_for_log("saved snapshot at index", deadline_s=60)
+    member.wait_for_log("saved snapshot at index", deadline_s=DEADLINE_S)
     return last
 
 

@@ -12,7 +12,8 @@ from typing import NamedTuple
 import psutil
 import pytest
 
-from tests.harness.soak import ROUND_DEADLINE_S, SOAK_S
+from tests.harness.deadlines import LONG_DEADLINE_S
+from tests.harness.soak import SOAK_S
 from tests.integration.lasting_failures import CONTROLS, FAILURES, Scene
 
 DURATION_S = SOAK_S / 3
@@ -28,7 +29,7 @@ GROUPS = {
     "proxies": list(FAILURES)[-2:],
 }
 
-pytestmark = [pytest.mark.soak, pytest.mark.timeout(DURATION_S + ROUND_DEADLINE_S)]
+pytestmark = [pytest.mark.soak, pytest.mark.timeout(DURATION_S + LONG_DEADLINE_S)]
 
 
 class Usage(NamedTuple):

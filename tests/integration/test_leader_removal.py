@@ -6,7 +6,8 @@ import pytest
 
 from etcdpy import Client
 from tests.harness.cluster import Cluster, request_json
-from tests.harness.healing import DEADLINE_S, KEYS, keys_of, write_keys
+from tests.harness.deadlines import DEADLINE_S
+from tests.harness.healing import KEYS, keys_of, write_keys
 from tests.harness.process import Kind
 
 LOOSE = "--strict-reconfig-check=false"  # which would take five seconds

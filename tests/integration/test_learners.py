@@ -13,10 +13,10 @@ from etcdpy.pb import rpc_pb2 as rpc
 from tests.conformance.v3.player import Player, start
 from tests.harness import commands
 from tests.harness.cluster import Cluster
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.learners import add_learner, promote
 from tests.harness.process import Kind, wait_until
 
-DEADLINE_S = 20.0
 NOT_FOR_LEARNERS = "etcdserver: rpc not supported for learner"
 
 
@@ -29,7 +29,9 @@ def read(player: Player, *, is_local: bool) -> bytes:
 
 def watch_error(url: str) -> str:
     command = [*commands.ETCDCTL, f"--endpoints={url}", "watch", "a"]
-    return subprocess.run(command, capture_output=True, text=True, timeout=60, check=False).stderr
+    return subprocess.run(
+        command, capture_output=True, text=True, timeout=DEADLINE_S, check=False
+    ).stderr
 
 
 def test_a_learner_serves_serializable_reads_and_is_promoted_through_a_follower(

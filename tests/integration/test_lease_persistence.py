@@ -11,6 +11,7 @@ from etcdpy.pb.kv_pb2 import Event
 from tests.conformance.v3.player import Player, start
 from tests.conformance.v3.streams import Stream
 from tests.harness.cluster import Cluster
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, Member
 
 TTL_S = 3
@@ -36,7 +37,7 @@ def left_s(player: Player) -> int:
 
 
 def test_a_new_leader_takes_over_the_leases(tmp_path: Path) -> None:
-    with Cluster(Kind.ETCDPY, tmp_path, 3) as cluster:
+    with Cluster(Kind.ETCDPY, tmp_path, 3, steady=False) as cluster:
         leader = start(cluster).leader()
         with Player(cluster.followers()[0].client_url) as player:
             watching = attach(player)
@@ -87,9 +88,9 @@ def test_the_time_spent_replaying_the_log_does_not_count_against_a_lease(tmp_pat
         member.kill()
         member.options = ()
         member.launch()
-        member.wait_for_log("became leader", deadline_s=30)
+        member.wait_for_log("became leader", deadline_s=DEADLINE_S)
         pause_replay(member, 0.6)  # makes the lessor's timer due, so that it sees the election
-        member.wait_for_log("the event loop stood still", deadline_s=30)
+        member.wait_for_log("the event loop stood still", deadline_s=DEADLINE_S)
         pause_replay(member, TTL_S + 1.5)
         member.wait_ready()
         with Player(member.client_url) as player:

@@ -17,6 +17,7 @@ import pytest
 
 from tests.harness import go
 from tests.harness.cluster import Cluster, ClusterMember, request_json
+from tests.harness.deadlines import DEADLINE_S, scaled
 from tests.harness.prelude import with_prelude
 from tests.harness.process import Kind, Member
 
@@ -93,7 +94,7 @@ def count_leases(
             with stalling(cause, victims):
                 time.sleep(max(0, end_s - time.monotonic()))
             time.sleep(3)
-            return json.loads(program.communicate(timeout=30)[0])
+            return json.loads(program.communicate(timeout=DEADLINE_S)[0])
         finally:
             program.kill()
 
@@ -113,7 +114,7 @@ def count_leases(
 def test_leases_survive_a_stall(
     holders: Path, tmp_path: Path, size: int, cause: str, places: str
 ) -> None:
-    with Cluster(Kind.ETCDPY, tmp_path, size) as cluster:
+    with Cluster(Kind.ETCDPY, tmp_path, size, steady=False) as cluster:
         start(cluster)
         leader = cluster.leader()
         members = sorted(cluster.members, key=lambda member: member is not leader)
@@ -128,7 +129,9 @@ def test_a_lock_ends_on_time_while_100_000_leases_expire(
     program = build("crowd", tmp_path_factory)
     with Member(Kind.ETCDPY, tmp_path) as member:
         member.start()
-        output = subprocess.check_output([program, member.client_url, "100000"], timeout=200)
+        output = subprocess.check_output(
+            [program, member.client_url, "100000"], timeout=scaled(200)
+        )
     late_s = json.loads(output)
     print(late_s)
     assert late_s["lock"] < 2.0

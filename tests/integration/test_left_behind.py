@@ -10,8 +10,8 @@ import pytest
 from etcdpy import Client
 from tests.harness import commands, go
 from tests.harness.cluster import Cluster, request_json
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.healing import (
-    DEADLINE_S,
     HealingCluster,
     make_leader,
     restore,
@@ -55,7 +55,7 @@ def test_go_clients_leave_a_follower_that_loses_its_link_to_the_leader(
     tmp_path: Path, *, has_older_peers: bool
 ) -> None:
     program = go.build(Path(__file__).with_name("movers.go"), tmp_path / "movers")
-    with Cluster(Kind.ETCDPY, tmp_path, 3, links=True) as cluster:
+    with Cluster(Kind.ETCDPY, tmp_path, 3, links=True, steady=False) as cluster:
         leader, witness, follower = cluster.members
         if has_older_peers:
             leader.sources = witness.sources = unpack_release(PREVIOUS)
@@ -82,7 +82,7 @@ def test_a_view_leaves_a_full_follower_and_the_status_names_the_full_disks(tmp_p
         disks = [open_or_skip(tmp_path / f"disk{number}") for number in (1, 2)]
         for disk in disks:
             stack.callback(disk.close)
-        cluster = stack.enter_context(Cluster(Kind.ETCDPY, tmp_path, 3))
+        cluster = stack.enter_context(Cluster(Kind.ETCDPY, tmp_path, 3, steady=False))
         first, second, leader = cluster.members
         first.data_dir, second.data_dir = (disk.path / "data" for disk in disks)
         make_leader(cluster.start(), leader)
@@ -122,7 +122,7 @@ def test_a_view_leaves_a_full_follower_and_the_status_names_the_full_disks(tmp_p
 
 
 def test_both_sides_say_that_a_restored_member_is_rejected(tmp_path: Path) -> None:
-    with HealingCluster(tmp_path, 3) as cluster:
+    with HealingCluster(tmp_path, 3, steady=False) as cluster:
         first, _, restored = cluster.start().members
         snapshot = save_snapshot(first, tmp_path / "snapshot.db")
         restored.stop()

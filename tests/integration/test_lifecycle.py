@@ -12,13 +12,13 @@ from pathlib import Path
 import pytest
 
 from tests.harness.client import Connection
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.ports import free_port
 from tests.harness.process import Kind, Launcher, Member, ServerError, wait_until
 from tests.harness.reference import Trait, lacks
 
 pytest_plugins = ("tests.harness.plugin",)
 
-DEADLINE_S = 15.0
 SIGNALS = [signal.SIGTERM, signal.SIGINT]
 
 

@@ -17,13 +17,12 @@ from etcdpy.http.overload.limit_tracking import DEFAULT_LIMITS, Limit
 from etcdpy.server.settings.config import FIELDS
 from etcdpy.server.settings.definitions import LIMITS
 from tests.harness.client import Connection
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.metrics import metrics
 from tests.harness.originals import find_original
 from tests.harness.ports import free_port
 from tests.harness.process import Kind, Launcher, Member, wait_until
 from tests.harness.raw_http import connect, exchange, put, read_all, read_response, request
-
-DEADLINE_S = 30.0
 
 
 def test_every_limit_has_a_setting_with_the_same_default() -> None:

@@ -9,6 +9,7 @@ import pytest
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.conformance.v3.permission_matrix import Caller
 from tests.conformance.v3.player import Player
+from tests.harness.deadlines import scaled
 from tests.harness.process import Kind, Member, wait_until
 
 KEY_COUNT, VALUE_BYTES = 6_000, 20_000
@@ -31,4 +32,4 @@ def test_memory_falls_although_the_remaining_keys_are_scattered(tmp_path: Path) 
             deleted = asker.ask("KV/DeleteRange", {"key": "1", "range_end": "a"})
             revision = rpc.DeleteRangeResponse.FromString(deleted).header.revision
             asker.ask("KV/Compact", {"revision": revision})
-        wait_until(lambda: resident_bytes() < goal_bytes, 120, "less resident memory")
+        wait_until(lambda: resident_bytes() < goal_bytes, scaled(120), "less resident memory")

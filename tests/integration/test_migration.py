@@ -13,11 +13,11 @@ from etcdpy.pb import rpc_pb2 as rpc
 from tests.harness.blocking_client import BlockingClient
 from tests.harness.cluster import Cluster
 from tests.harness.compaction import write_until_compacted
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import ROOT, Kind, Member, run_to_end, wait_until
 from tests.harness.snapshot_files import through_a_file
 from tests.integration.campaign import Clients, Round
 from tests.integration.upgrades import (
-    DEADLINE_S,
     OPTIONS,
     PLAN,
     SHORT_TAIL,

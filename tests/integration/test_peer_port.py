@@ -26,8 +26,9 @@ from etcdpy.cluster.peers.protocol import (
 )
 from tests.harness.client import Connection
 from tests.harness.cluster import Cluster
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, Member, wait_until
-from tests.integration.peer_streams import DEADLINE_S, open_stream, seed_of
+from tests.integration.peer_streams import open_stream, seed_of
 
 ROUNDS = 5
 HALF_OPEN = 100

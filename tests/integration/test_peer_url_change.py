@@ -9,9 +9,8 @@ import pytest
 
 from tests.harness.client import Connection
 from tests.harness.cluster import Cluster
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, wait_until
-
-DEADLINE_S = 60.0
 
 
 @pytest.fixture

@@ -16,8 +16,9 @@ from etcdpy.server.member import route_tables
 from etcdpy.server.v2.routes import Routes
 from etcdpy.server.v3.gateway.entry import PREFIXES
 from etcdpy.server.v3.gateway.paths import METHODS
-from tests.conformance.v3.player import DEADLINE_S, Player
+from tests.conformance.v3.player import Player
 from tests.harness.client import Connection
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.ports import free_port
 from tests.harness.process import Kind, Member
 from tests.harness.proxy import GrpcProxy

@@ -10,8 +10,9 @@ from collections import Counter
 
 import pytest
 
+from tests.harness.deadlines import LONG_DEADLINE_S
 from tests.harness.process import Kind
-from tests.harness.soak import ROUND_DEADLINE_S, SOAK_S, STRIKES, draw_seed, reporting_seed
+from tests.harness.soak import SOAK_S, STRIKES, draw_seed, reporting_seed
 from tests.integration.campaign import draw_plan
 from tests.integration.python_clients import (
     COUNTER,
@@ -50,7 +51,7 @@ def test_the_check_finds_each_violation(observed, history, fault):
 
 
 @pytest.mark.soak
-@pytest.mark.timeout(SOAK_S + ROUND_DEADLINE_S)
+@pytest.mark.timeout(SOAK_S + LONG_DEADLINE_S)
 def test_locks_and_watches_keep_their_guarantees(tmp_path, record_property):
     seed, tally, end_s = draw_seed(), Counter(), time.monotonic() + SOAK_S
     labels = [seed] if "." in seed else (f"{seed}.{number}" for number in itertools.count())

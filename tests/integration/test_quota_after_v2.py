@@ -8,6 +8,7 @@ from urllib.request import urlopen
 import pytest
 
 from tests.harness.cluster import Cluster
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, wait_until
 from tests.integration.feature_level import wait_for_engine_level
 
@@ -44,4 +45,4 @@ def test_a_put_raises_the_alarm_and_a_deletion_does_not(tmp_path: Path, is_insta
             write_v2(follower, 1)  # an alarm that it has proposed comes before this
             assert "alarms" not in call(follower, "maintenance/alarm")
         call(cluster.leader(), "kv/put", key=KEY)
-        wait_until(lambda: "alarms" in call(follower, "maintenance/alarm"), 20, "the alarm")
+        wait_until(lambda: "alarms" in call(follower, "maintenance/alarm"), DEADLINE_S, "the alarm")

@@ -15,6 +15,7 @@ from etcdpy.server.v3.quota_alarm import DISARM_AFTER_S
 from tests.conformance.v3.permission_matrix import Caller
 from tests.conformance.v3.player import Player
 from tests.harness.cluster import Cluster, ClusterMember
+from tests.harness.deadlines import scaled
 from tests.harness.process import Kind, wait_until
 from tests.integration.feature_level import wait_for_engine_level
 
@@ -59,14 +60,18 @@ class Operator:
     def fill(self, member: ClusterMember) -> None:
         with Player(member.client_url) as player:
             asker = self._log_in(player)
-            wait_until(lambda: asker.end("KV/Put", LARGE, "root") == NO_SPACE, 30, "the alarm")
+            wait_until(
+                lambda: asker.end("KV/Put", LARGE, "root") == NO_SPACE, scaled(30), "the alarm"
+            )
 
     def status(self, member: ClusterMember) -> Any:
         return rpc.StatusResponse.FromString(self.ask(member, "Maintenance/Status"))
 
     def compact(self, member: ClusterMember) -> None:
         self.ask(member, "KV/Compact", revision=self.status(member).header.revision)
-        wait_until(lambda: self.status(member).dbSize < QUOTA_BYTES / 2, 30, "a smaller dbSize")
+        wait_until(
+            lambda: self.status(member).dbSize < QUOTA_BYTES / 2, scaled(30), "a smaller dbSize"
+        )
 
     def owners(self, member: ClusterMember) -> set[str]:
         """Return the IDs of the members that have an alarm."""
@@ -82,7 +87,7 @@ def take_snapshots(cluster: Cluster, member: ClusterMember) -> None:
         assert cluster.leader().request("PUT", "/v2/keys/a", {"value": "1"}).status < 300
         return member.log_text().count("compacted raft log") >= count
 
-    wait_until(is_done, 60, "three snapshots")
+    wait_until(is_done, scaled(60), "three snapshots")
 
 
 def test_the_mark_survives_snapshots_restarts_and_elections_with_auth(tmp_path: Path) -> None:

@@ -9,9 +9,10 @@ import pytest
 from etcdpy import CLUSTER_VERSION, ETCD_VERSION, PEER_VERSION
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.conformance.v3.calls import ask, failure
-from tests.conformance.v3.player import DEADLINE_S, Player, start
+from tests.conformance.v3.player import Player, start
 from tests.harness.client import Connection
 from tests.harness.cluster import Cluster
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import AS_3_5, Kind, Member, wait_until
 from tests.harness.releases import PREVIOUS, unpack_release
 
@@ -72,7 +73,7 @@ def check_reports(member: Member, version: str, line: str, storage: str) -> None
 def test_a_mixed_cluster_agrees_on_the_version_of_the_released_member(tmp_path: Path) -> None:
     released = unpack_release(PREVIOUS)
     flags = (f"--quota-backend-bytes={QUOTA}", "--strict-reconfig-check=false")
-    with Cluster(Kind.ETCDPY, tmp_path, 3, *flags) as cluster:
+    with Cluster(Kind.ETCDPY, tmp_path, 3, *flags, steady=False) as cluster:
         new, modest, old = cluster.members
         new.options += ("--max-learners=2",)
         modest.options += (AS_3_5,)

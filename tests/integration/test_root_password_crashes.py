@@ -11,9 +11,10 @@ import pytest
 
 import etcdpy
 from tests.harness.auth_requests import FAST_HASHES, basic, http, succeed
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.healing import HealingCluster, restore, wipe
 from tests.harness.prelude import PreludeMember
-from tests.harness.process import READY_DEADLINE_S, Kind, Member, wait_until
+from tests.harness.process import Kind, Member, wait_until
 from tests.integration.anonymous_client import SENT_FILE, AnonymousClient
 from tests.integration.permissions import KEY, LEASE
 
@@ -75,7 +76,7 @@ def write_open_data(member):
 
 def check_protected(member, anonymous):
     """No anonymous request was accepted, and root's password opens the unchanged keys."""
-    member.wait_for_log(READY, deadline_s=2 * READY_DEADLINE_S)
+    member.wait_for_log(READY, deadline_s=2 * DEADLINE_S)
     anonymous.check()
     keys = http(member, "GET", "/v2/keys/?quorum=true", None, basic(f"root:{PASSWORD}")).json()
     assert [(one["key"], one["value"]) for one in keys["node"]["nodes"]] == [("/a", VALUE)]
@@ -99,7 +100,7 @@ def test_a_member_that_is_killed_after_each_step_serves_no_anonymous_request(tmp
                 doomed.prelude = KILL_AFTER.format(sent=SENT_FILE, count=number)
                 doomed.launch()
                 has_ended = lambda: doomed.has_died or READY in doomed.log_text()  # noqa: E731
-                wait_until(has_ended, 2 * READY_DEADLINE_S, f"step {number}")
+                wait_until(has_ended, 2 * DEADLINE_S, f"step {number}")
                 if doomed.is_running:  # there are fewer steps
                     break
                 assert doomed.wait_exit() == -signal.SIGKILL, doomed.log_tail()
@@ -137,7 +138,7 @@ def test_a_member_that_repairs_itself_serves_no_anonymous_request(tmp_path, flag
                 member.launch()
                 check_protected(member, anonymous)
                 is_voter = lambda m=member: m.request("GET", "/readyz").status == 200  # noqa: E731
-                wait_until(is_voter, 2 * READY_DEADLINE_S, f"{member.name} votes")
+                wait_until(is_voter, 2 * DEADLINE_S, f"{member.name} votes")
                 anonymous.check()
             assert member.log_text().count("API now has authentication") == enabled_count
             assert cluster.listed()[member.name]["id"] != member.id

@@ -12,13 +12,13 @@ from pathlib import Path
 import pytest
 
 from etcdpy.store.directory.layout import LOCK_NAME
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.pid_one import as_pid_one, host_pid_of_init
 from tests.harness.ports import free_port
 from tests.harness.process import Kind, Member, wait_until
 
 pytest_plugins = ("tests.harness.plugin",)
 
-DEADLINE_S = 30.0
 #: A signal's default action cannot kill PID 1, so a Go program exits with this code instead.
 GO_CODE = 2
 WITHOUT_EFFECT = ("SIGUSR1", "SIGUSR2", "SIGALRM", "SIGVTALRM", "SIGPROF", "SIGIO", "SIGPWR")

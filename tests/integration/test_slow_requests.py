@@ -11,6 +11,7 @@ from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.server.v3.request_keys import find_keys
 from tests.conformance.v3.player import Player, path_of
 from tests.harness.batching import parametrize_batched
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, Member, wait_until
 
 SECRET = "hunter2"
@@ -27,7 +28,7 @@ def logged_line(member, player, method, request, metadata=()):
             player.ask(path_of(method), request.SerializeToString(), metadata)
         return bool(pattern.search(member.log_text()))
 
-    wait_until(is_logged, 30, f"{method} is logged")
+    wait_until(is_logged, DEADLINE_S, f"{method} is logged")
     return pattern.search(member.log_text())[0]
 
 

@@ -9,6 +9,7 @@ import pytest
 from tests.harness import cluster as clusters
 from tests.harness import go
 from tests.harness.cluster import Cluster, ClusterMember
+from tests.harness.deadlines import scaled
 from tests.harness.metrics import metrics
 from tests.harness.prelude import with_prelude
 from tests.harness.process import Kind
@@ -17,7 +18,7 @@ pytestmark = pytest.mark.soak
 
 RENEWAL_COUNT = 20_000
 STALL_S = 5.0
-DEADLINE_S = 120.0
+DEADLINE_S = scaled(120)
 #: A sync hangs for as long as the file `stalled` is in the member's directory.
 STALLING_DISK = """
     import os, time

@@ -11,7 +11,8 @@ from pathlib import Path
 import pytest
 
 from tests.harness.certificates import client_context
-from tests.harness.process import READY_DEADLINE_S, Kind, wait_until
+from tests.harness.deadlines import DEADLINE_S
+from tests.harness.process import Kind, wait_until
 from tests.harness.secure import UNANSWERED, Files, SecureCluster, SecureMember
 
 
@@ -53,12 +54,12 @@ def test_certificates_and_authority_are_renewed_under_load_without_one_failed_re
         writers = [Writer(member) for member in cluster.members]
         for writer in writers:
             writer.start()
-        wait_until(lambda: all(w.done > 20 for w in writers), READY_DEADLINE_S, "writes")
+        wait_until(lambda: all(w.done > 20 for w in writers), DEADLINE_S, "writes")
         files.renew()
         counts = [writer.done for writer in writers]
         wait_until(
             lambda: all(w.done > n + 50 for w, n in zip(writers, counts, strict=True)),
-            READY_DEADLINE_S,
+            DEADLINE_S,
             "writes with other certificates",
         )
         for writer in writers:

@@ -34,7 +34,7 @@ def log_in(player: Player) -> Metadata:
 
 
 def test_a_former_leader_whose_log_tail_was_replaced_accepts_new_tokens(tmp_path: Path) -> None:
-    with Cluster(Kind.ETCDPY, tmp_path, 3, "--bcrypt-cost", "4") as cluster:
+    with Cluster(Kind.ETCDPY, tmp_path, 3, "--bcrypt-cost", "4", steady=False) as cluster:
         former = start(cluster).leader()
         others = cluster.followers()
         with Player(former.client_url) as player:

@@ -6,6 +6,7 @@ from urllib.parse import urlsplit
 
 from etcdpy.server.embedded.server import slot_of
 from etcdpy.testing import EtcdCluster
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, Member, wait_until
 from tests.server.v2.asking import ask
 
@@ -24,7 +25,7 @@ def test_a_renewed_key_outlasts_a_pause_and_then_ends(tmp_path):
     ):
         for member in (default.start(), off.start()):
             member.request("PUT", "/v2/keys/first", {"ttl": "0"})
-        wait_until(lambda: not has(default, "first"), 30, "the first key expires")
+        wait_until(lambda: not has(default, "first"), DEADLINE_S, "the first key expires")
         indexes = {}
         for member in (default, off):
             for key in ("renewed", "renewed", "once"):
@@ -59,8 +60,8 @@ def test_a_clock_that_was_ahead_for_a_moment_extends_no_later_renewal():
         status("PUT", "other", "value=v&ttl=1000")  # keeps the SYNCs going
         for conditions.ahead_ns in (0, 90 * 10**9):
             status("PUT", "probe", "value=v&ttl=0")
-            wait_until(lambda: status("GET", "probe") == 404, 30, "a SYNC")
+            wait_until(lambda: status("GET", "probe") == 404, DEADLINE_S, "a SYNC")
         conditions.ahead_ns = 0
         for _ in range(2):
             status("PUT", "lock", "value=v&ttl=2")
-        wait_until(lambda: status("GET", "lock") == 404, 20, "the key expires")
+        wait_until(lambda: status("GET", "lock") == 404, DEADLINE_S, "the key expires")

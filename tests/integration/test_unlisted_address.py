@@ -4,6 +4,7 @@ import asyncio
 
 from etcdpy.http.tls.source_check import describe_own_mismatch
 from tests.harness.certificates import Authority
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind
 from tests.harness.secure import Files, SecureMember, wait_for_condition
 
@@ -53,7 +54,7 @@ def test_a_new_member_names_its_certificate_and_its_address(tmp_path):
         assert "recover" not in condition
         second.wait_for_log(cause)
         files.authority.issue("dialing", "dialing")  # the remedy needs no restart
-        second.wait_ready(60)
+        second.wait_ready(DEADLINE_S)
 
 
 def test_a_joining_member_names_them_before_it_exits(tmp_path):

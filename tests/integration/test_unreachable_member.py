@@ -12,9 +12,8 @@ from pathlib import Path
 import pytest
 
 from tests.harness.cluster import Cluster, ClusterMember, request_json
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, wait_until
-
-DEADLINE_S = 30.0
 
 
 @contextmanager

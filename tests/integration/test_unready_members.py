@@ -17,9 +17,11 @@ import pytest
 
 from etcdpy.http.http2.frames import PREFACE
 from tests.harness import raw_http
-from tests.harness.cluster import STEADY, Cluster, ClusterMember
-from tests.harness.healing import DEADLINE_S, HealingCluster, wait_for_reason
+from tests.harness.cluster import Cluster, ClusterMember
+from tests.harness.deadlines import DEADLINE_S
+from tests.harness.healing import HealingCluster, wait_for_reason
 from tests.harness.process import Kind, tied_to_parent
+from tests.harness.timers import STEADY
 from tests.harness.unready import Unready, restart_unready
 from tests.server.proxy.v2.serving import ProxyThread
 
@@ -50,7 +52,7 @@ def write_with_python_etcd(cluster: Cluster, first: ClusterMember, timeout_s: fl
 
 
 def test_python_etcd_leaves_a_starting_member_after_its_timeout(tmp_path: Path) -> None:
-    with Cluster(Kind.ETCDPY, tmp_path, 3, links=True) as cluster:
+    with Cluster(Kind.ETCDPY, tmp_path, 3, links=True, steady=False) as cluster:
         member = cluster.start().followers()[0]
         restart_unready(cluster, member, Unready.STARTING)
         write_with_python_etcd(cluster, member, PATIENCE_S)
@@ -60,7 +62,7 @@ def test_python_etcd_leaves_a_starting_member_after_its_timeout(tmp_path: Path) 
 def test_a_starting_member_does_not_apply_the_writes_of_a_client_that_has_left(
     tmp_path: Path,
 ) -> None:
-    with Cluster(Kind.ETCDPY, tmp_path, 3, links=True) as cluster:
+    with Cluster(Kind.ETCDPY, tmp_path, 3, links=True, steady=False) as cluster:
         member, other = cluster.start().followers()
         restart_unready(cluster, member, Unready.STARTING)
         for method, path in (("PUT", "/v2/keys/primary?value=db1"), ("POST", "/v2/keys/q?value=1")):
@@ -80,7 +82,9 @@ def closed(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[tuple[Cluster, ClusterMember]]:
     """A cluster, and its member that would never serve a request that it kept waiting."""
-    with Cluster(Kind.ETCDPY, tmp_path_factory.mktemp("closed"), 3, links=True) as cluster:
+    with Cluster(
+        Kind.ETCDPY, tmp_path_factory.mktemp("closed"), 3, links=True, steady=False
+    ) as cluster:
         member = cluster.start().followers()[0]
         restart_unready(cluster, member, request.param)
         yield cluster, member

@@ -4,11 +4,11 @@ from functools import partial
 from pathlib import Path
 
 from etcdpy.base.levels import LATEST
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import ROOT, wait_until
 from tests.harness.releases import PREVIOUS, PREVIOUS_LEVEL, unpack_release
 from tests.integration.campaign import Clients, Round
 from tests.integration.upgrades import (
-    DEADLINE_S,
     OPTIONS,
     PLAN,
     await_format,

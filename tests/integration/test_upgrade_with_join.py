@@ -5,7 +5,8 @@ from pathlib import Path
 
 from etcdpy.base.levels import LATEST
 from tests.harness.cluster import ClusterMember
-from tests.harness.healing import DEADLINE_S, HealingCluster, make_leader, wipe
+from tests.harness.deadlines import DEADLINE_S
+from tests.harness.healing import HealingCluster, make_leader, wipe
 from tests.harness.process import ROOT, wait_until
 from tests.harness.releases import PREVIOUS, PREVIOUS_LEVEL, unpack_release
 from tests.integration.campaign import Clients, Round
@@ -16,7 +17,10 @@ def test_both_releases_repair_each_other_during_a_rolling_upgrade(tmp_path: Path
     token = tmp_path / "token"
     token.write_text("0123456789abcdef" * 4)
     options = (f"--join-token-file={token}", f"--snapshot-count={PLAN.snapshot_count}")
-    with Clients() as clients, HealingCluster(tmp_path, 3, *options, size=3) as cluster:
+    with (
+        Clients() as clients,
+        HealingCluster(tmp_path, 3, *options, size=3, steady=False) as cluster,
+    ):
         first, second, last = cluster.members
         for member in cluster.members:
             member.sources = unpack_release(PREVIOUS)

@@ -17,7 +17,8 @@ from etcdpy.base.levels import LATEST
 from etcdpy.server.healing.change_checksums import WINDOW_ENTRIES
 from etcdpy.server.healing.divergence import Sample
 from tests.harness.cluster import Cluster, ClusterMember
-from tests.harness.healing import DEADLINE_S, make_leader
+from tests.harness.deadlines import DEADLINE_S
+from tests.harness.healing import make_leader
 from tests.harness.process import ROOT, Kind, wait_until
 from tests.harness.releases import PREVIOUS, PREVIOUS_LEVEL, unpack_release
 from tests.integration import sampled_member
@@ -46,7 +47,7 @@ HELD = "/v2/keys/held"
 
 def test_a_rolling_upgrade_loses_no_write_event_lease_or_renewed_key(tmp_path: Path) -> None:
     options = f"--snapshot-count={PLAN.snapshot_count}"
-    with Clients() as clients, Cluster(Kind.ETCDPY, tmp_path, 3, options) as cluster:
+    with Clients() as clients, Cluster(Kind.ETCDPY, tmp_path, 3, options, steady=False) as cluster:
         for member in cluster.members:
             member.sources = unpack_release(PREVIOUS)
         cluster.start()
@@ -91,7 +92,7 @@ def holding(cluster: Cluster) -> Iterator[None]:
 
 def test_a_mixed_cluster_has_equal_checksums_is_rolled_back_and_upgraded(tmp_path: Path) -> None:
     previous = unpack_release(PREVIOUS)
-    with Cluster(Kind.ETCDPY, tmp_path, 3, *OPTIONS) as cluster:
+    with Cluster(Kind.ETCDPY, tmp_path, 3, *OPTIONS, steady=False) as cluster:
         old, new, other = cluster.members
         old.sources = previous
         for member in cluster.members:

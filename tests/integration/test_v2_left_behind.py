@@ -11,7 +11,8 @@ import pytest
 
 from tests.harness import commands
 from tests.harness.cluster import Cluster
-from tests.harness.healing import DEADLINE_S, make_leader
+from tests.harness.deadlines import DEADLINE_S
+from tests.harness.healing import make_leader
 from tests.harness.originals import find_original
 from tests.harness.process import Kind, wait_until
 from tests.harness.raw_http import Wire, WireError
@@ -25,7 +26,9 @@ pytestmark = [
 
 @pytest.fixture(scope="module")
 def running(tmp_path_factory):
-    with Cluster(Kind.ETCDPY, tmp_path_factory.mktemp("cluster"), 3, links=True) as cluster:
+    with Cluster(
+        Kind.ETCDPY, tmp_path_factory.mktemp("cluster"), 3, links=True, steady=False
+    ) as cluster:
         for member in cluster.members[:2]:  # a stall must not give the third a leader it can reach
             member.options += ("--election-timeout=10000",)
         yield cluster.start()

@@ -5,6 +5,7 @@ import pytest
 from etcdpy.base.api_warnings import V2_IS_OPEN, V3_IS_OPEN
 from tests.harness.auth_requests import FAST_HASHES, etcdctl, succeed
 from tests.harness.cluster import Cluster
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import ROOT, Kind, Member
 from tests.harness.releases import unpack_release
 
@@ -155,5 +156,5 @@ def test_the_log_and_etcdctl_warn_while_only_one_api_requires_auth(tmp_path):
         member.kill()
         member.options = ("--enable-v2=false",)
         member.launch()
-        member.wait_for_log("ready to serve client requests", deadline_s=30)
+        member.wait_for_log("ready to serve client requests", deadline_s=DEADLINE_S)
         assert etcdctl(member, root, "auth", "status")[::2] == (0, "")

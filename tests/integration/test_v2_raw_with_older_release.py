@@ -7,7 +7,8 @@ from urllib.parse import quote
 import pytest
 
 from tests.harness.cluster import Cluster
-from tests.harness.healing import DEADLINE_S, make_leader
+from tests.harness.deadlines import DEADLINE_S
+from tests.harness.healing import make_leader
 from tests.harness.metrics import raft_metric
 from tests.harness.process import ROOT, Kind, Member, wait_until
 from tests.harness.proxy import Proxy

@@ -20,7 +20,8 @@ from etcdpy.tree.snapshot_restore import Restorer
 from tests.cli.salvage.checking import Contents, salvage
 from tests.cli.verify.checking import flip, verify
 from tests.harness import clock
-from tests.harness.healing import DEADLINE_S, HealingCluster, save_snapshot, write_keys
+from tests.harness.deadlines import DEADLINE_S
+from tests.harness.healing import HealingCluster, save_snapshot, write_keys
 from tests.harness.metrics import raft_metric
 from tests.harness.process import ROOT, Kind, Member, wait_until
 from tests.harness.releases import FORMAT_8, PREVIOUS, PREVIOUS_LEVEL, unpack_release
@@ -170,7 +171,7 @@ def test_the_backups_of_an_earlier_release_are_restored(tmp_path: Path, release:
 
 @pytest.mark.soak
 def test_recover_keeps_a_renewed_key(tmp_path: Path) -> None:
-    with HealingCluster(tmp_path, 3, "--snapshot-count=8") as cluster:
+    with HealingCluster(tmp_path, 3, "--snapshot-count=8", steady=False) as cluster:
         survivor, *others = cluster.start().members
         survivor.request("PUT", "/v2/keys/a/renewed", {"value": "held", "ttl": str(TTL_S)})
         renew(survivor)

@@ -10,10 +10,11 @@ import pytest
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.conformance.v3.player import Player, path_of, start
 from tests.harness.cluster import Cluster, ClusterMember
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.link_proxy import Rule
 from tests.harness.process import Kind, wait_until
 from tests.integration.grpc_calls import call
-from tests.integration.lagging import DEADLINE_S, INSTALLED, RECEIVING, cut_off
+from tests.integration.lagging import INSTALLED, RECEIVING, cut_off
 
 SNAPSHOT_COUNT = 20
 SAVED = re.compile(r"saved snapshot at index (\d+)")

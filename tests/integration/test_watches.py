@@ -19,10 +19,10 @@ import pytest
 
 from tests.harness.client import Connection
 from tests.harness.cluster import Cluster, ClusterMember
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.link_proxy import Rule
 from tests.harness.process import Kind, ServerError, wait_until
 from tests.integration.lagging import (
-    DEADLINE_S,
     INSTALLED,
     RECEIVING,
     SHORT_TAIL,

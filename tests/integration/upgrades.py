@@ -8,11 +8,11 @@ from pathlib import Path
 from etcdpy.store.directory.layout import FORMAT_NAME
 from tests.harness.cluster import Cluster, ClusterMember
 from tests.harness.compaction import SNAPSHOT_COUNT
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, wait_until
 from tests.integration.campaign import FAST, Clients, Plan
 from tests.integration.nemesis import INSTALLED
 
-DEADLINE_S = 30.0
 OPTIONS = (*FAST, "--snapshot-count", str(SNAPSHOT_COUNT))
 #: The log tail that a leader retains for lagging members.
 SHORT_TAIL = ("--experimental-snapshot-catchup-entries", "5")
@@ -21,7 +21,7 @@ PLAN = Plan("upgrade", 3, OPTIONS, SNAPSHOT_COUNT, sessions=2, strikes=())
 
 def make_cluster(directory: Path, sources: Path) -> Cluster:
     """Return a cluster of the release in `sources`, not started."""
-    cluster = Cluster(Kind.ETCDPY, directory, PLAN.size, *OPTIONS, links=True)
+    cluster = Cluster(Kind.ETCDPY, directory, PLAN.size, *OPTIONS, links=True, steady=False)
     for member in cluster.members:
         member.sources = sources
     return cluster

@@ -9,6 +9,7 @@ from typing import Any
 import grpc
 
 from etcdpy.pb import rpc_pb2
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import AS_3_5, Kind, Member
 
 RESPONSES: dict[str, Any] = {
@@ -40,7 +41,7 @@ class Server:
     def ask(self, name: str, request: Any) -> Any:
         """Return the response, with only the revision left in its header."""
         try:
-            response = self._calls[name](request, timeout=20)
+            response = self._calls[name](request, timeout=DEADLINE_S)
         except grpc.RpcError as error:
             call: Any = error
             return call.code().value[0], call.details()

@@ -20,6 +20,7 @@ from packaging.requirements import Requirement
 from etcdpy import ETCD_VERSION, __version__
 from tests.cli.init.commands import ISOLATED
 from tests.harness.certificates import client_context
+from tests.harness.deadlines import LONG_DEADLINE_S
 from tests.harness.process import Kind
 from tests.harness.secure import SecureMember
 from tests.harness.wheel import (
@@ -224,7 +225,7 @@ def test_the_wheel_installs_with_its_dependencies(
     subprocess.run([sys.executable, "-m", "venv", place], check=True, timeout=DEADLINE_S)
     python = place / "bin" / "python"
     arguments = ["install", "--quiet", "--constraint", str(bounds), f"{wheel}[auto-tls]"]
-    subprocess.run([python, "-m", "pip", *arguments], check=True, timeout=600)
+    subprocess.run([python, "-m", "pip", *arguments], check=True, timeout=LONG_DEADLINE_S)
     member = SecureInstalledMember(
         Kind.ETCDPY, tmp_path / "m", "--auto-tls", tls=client_context(None)
     )
@@ -301,7 +302,7 @@ def test_the_python_examples_run_in_a_fresh_environment(
         "pytest",
     ]
     pip = [place / "bin" / "python", "-m", "pip"]
-    subprocess.run([*pip, *arguments], cwd=tmp_path, check=True, timeout=600)
+    subprocess.run([*pip, *arguments], cwd=tmp_path, check=True, timeout=LONG_DEADLINE_S)
     run_examples(place / "bin", tmp_path / "linux", is_macos=False)
     run_examples(place / "bin", tmp_path / "macos", is_macos=True)
     if source == "git_url":

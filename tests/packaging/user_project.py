@@ -4,8 +4,9 @@ import subprocess
 from pathlib import Path
 
 from tests.harness import macos
+from tests.harness.deadlines import scaled
 
-DEADLINE_S = 120
+DEADLINE_S = scaled(120)
 
 TEST = """
 def test_lock(etcd):

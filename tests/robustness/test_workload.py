@@ -9,6 +9,7 @@ import pytest
 
 from etcdpy.http.grpc.client import Client
 from etcdpy.pb import rpc_pb2 as rpc
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, Member
 from tests.harness.soak import draw_seed, reporting_seed
 from tests.robustness import History, Traffic, Workload, check, check_log, read_log
@@ -17,7 +18,6 @@ from tests.robustness.writes import Writes
 from tests.sizes.draws import Padding
 
 NOTIFY = "--experimental-watch-progress-notify-interval=100ms"
-DEADLINE_S = 60.0
 TRAFFIC = Traffic(writes=partial(Writes, pad=Padding(0.1, 4096).apply))
 #: A run lasts until it has had each of these outcomes so often.
 WANTED = {

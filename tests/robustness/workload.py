@@ -13,6 +13,7 @@ from typing import NamedTuple
 from etcdpy.http.grpc.client_call import Status
 from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.pb.kv_pb2 import Event
+from tests.harness.deadlines import DEADLINE_S
 from tests.robustness import leases
 from tests.robustness.clients import TIMEOUTS_S, Connection, Cursor, pause
 from tests.robustness.history import History
@@ -22,7 +23,6 @@ from tests.robustness.writes import Writes
 WATCHERS_COUNT = 2
 #: How many revisions behind the head reads, watches and compactions may be.
 LOOK_BACK = 20
-FINISH_DEADLINE_S = 60.0
 LONG_STAY_S = 15.0
 
 
@@ -91,7 +91,7 @@ class Workload:
             await self.close()
             raise
 
-    async def finish(self, deadline_s: float = FINISH_DEADLINE_S) -> History:
+    async def finish(self, deadline_s: float = DEADLINE_S) -> History:
         """Let the leases end, read from each member, and wait until all watches see the end."""
         self._is_finishing = True
         history, own, step = self.history, self._own, "the leases to end"

@@ -15,16 +15,9 @@ from etcdpy.http.grpc.server import GrpcConfig
 from etcdpy.http.http2 import frames
 from etcdpy.http.overload.large_requests import LargeRequests
 from etcdpy.http.sockets.protocol_detection import HELD_BYTES_MAX
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import wait_until
-from tests.harness.raw_http import (
-    DEADLINE_S,
-    connect,
-    get_key,
-    put,
-    read_all,
-    read_response,
-    request,
-)
+from tests.harness.raw_http import connect, get_key, put, read_all, read_response, request
 from tests.http.grpc.services import LATE, Services
 from tests.http.server import ServerThread
 from tests.http.sockets.caller import Caller

@@ -4,6 +4,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from etcdpy import Client
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, Member, run_to_end
 from tests.harness.shipping import wait_until_shipped
 
@@ -25,7 +26,7 @@ def save(directory: Path) -> Saved:
             client.put("kept", "value")
             write_until_snapshot(member)
             client.maintenance.snapshot(saved.snapshot)
-        wait_until_shipped([member], 60)
+        wait_until_shipped([member], DEADLINE_S)
         member.stop()
     return saved
 

@@ -15,12 +15,11 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
+from tests.harness.deadlines import LONG_DEADLINE_S
 from tests.harness.ports import free_port
 from tests.harness.process import wait_until
 from tests.style.files import ROOT, name_of, prose_files
 
-#: Long enough for pip to install the dependencies on a busy machine.
-DEADLINE_S = 500
 READY = "ready to serve client requests"
 _BLOCK = re.compile(r"^ *```(?:sh|bash|shell)\n(.*?)^ *```", re.MULTILINE | re.DOTALL)
 _ADDRESS = re.compile(r"(?:\d+\.\d+\.\d+\.\d+|localhost):\d+")
@@ -85,11 +84,11 @@ class Process:
             assert self._shell.poll() is None, f"{self._text}\n{self.output()}"
             return path.exists() and text in path.read_text()
 
-        wait_until(has_appeared, DEADLINE_S, f"{text!r} from {self._text}")
+        wait_until(has_appeared, LONG_DEADLINE_S, f"{text!r} from {self._text}")
 
     def finish(self) -> str:
         """Wait for a successful exit, and return the output."""
-        assert self._shell.wait(DEADLINE_S) == 0, f"{self._text}\n{self.output()}"
+        assert self._shell.wait(LONG_DEADLINE_S) == 0, f"{self._text}\n{self.output()}"
         return self.output()
 
     def kill(self) -> None:

@@ -8,6 +8,7 @@ from pathlib import Path
 import psutil
 import pytest
 
+from tests.harness.deadlines import DEADLINE_S, scaled
 from tests.harness.process import wait_until
 from tests.style.files import ROOT
 from tests.style.repositories import commit, git
@@ -91,8 +92,8 @@ def test_a_terminated_run_leaves_no_process_and_no_files(release, tmp_path):
     environment = {**os.environ, "PYTHONPATH": str(ROOT), "TMPDIR": str(temporary)}
     with subprocess.Popen([*command, "tests/client/test_waiting.py"], env=environment) as tool:
         try:
-            wait_until(pid_path.exists, 100, "the start of the test")
-            wait_until(pid_path.read_text, 10, "the process ID")
+            wait_until(pid_path.exists, scaled(100), "the start of the test")
+            wait_until(pid_path.read_text, DEADLINE_S, "the process ID")
         finally:
             tool.terminate()
     assert tool.returncode == 130

@@ -24,15 +24,15 @@ from typing import Self
 
 import pytest
 
-from tests.harness.auth_requests import PATIENT_VARIABLES
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.dns import NameServer
 from tests.harness.metrics import metrics
+from tests.harness.patient_etcdctl import PATIENT_VARIABLES
 from tests.harness.ports import free_port
 from tests.harness.process import Kind, Member, wait_until
 from tests.style.console_blocks import examples
 from tests.style.files import name_of, prose_files
 
-DEADLINE_S = 60
 _END = re.compile(rb"\x1e(\d+)")
 _ZONE = re.compile(r"^```dns\n(.*?)^```", re.MULTILINE | re.DOTALL)
 _VARYING = (

@@ -20,9 +20,10 @@ from etcdpy.server.bootstrap.initial_cluster import NewCluster, plan_new_cluster
 from etcdpy.server.settings import sources
 from etcdpy.server.settings.config import Config
 from tests.harness import macos
+from tests.harness.deadlines import LONG_DEADLINE_S
 from tests.harness.ports import free_port
 from tests.harness.process import BareMember, Kind, wait_until
-from tests.style.blocks import DEADLINE_S, Machine
+from tests.style.blocks import Machine
 from tests.style.files import ROOT
 
 
@@ -150,7 +151,9 @@ def test_a_member_of_make_cluster_that_loses_its_data_repairs_itself(checkout: M
     cluster.wait_for("ready at")
     log = checkout.directory / "etcdpy1.log"
     raised = re.compile(rf"raised the level of the cluster from \d+ to {LATEST}")
-    wait_until(lambda: raised.search(log.read_text()), DEADLINE_S, "a level that allows repairs")
+    wait_until(
+        lambda: raised.search(log.read_text()), LONG_DEADLINE_S, "a level that allows repairs"
+    )
     os.kill(int(re.findall(r"process id (\d+)", cluster.output())[1]), signal.SIGKILL)
     cluster.wait_for("has exited")
     shutil.rmtree(checkout.directory / "infra2.etcd")

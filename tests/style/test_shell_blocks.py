@@ -14,8 +14,9 @@ from pathlib import Path
 
 import pytest
 
+from tests.harness.deadlines import DEADLINE_S, LONG_DEADLINE_S
 from tests.harness.process import wait_until
-from tests.style.blocks import DEADLINE_S, READY, Block, Machine, Process, all_blocks, get_block
+from tests.style.blocks import READY, Block, Machine, Process, all_blocks, get_block
 from tests.style.console_blocks import examples
 from tests.style.files import ROOT
 
@@ -222,7 +223,7 @@ def test_a_running_cluster_is_imported(
     for number in (1, 2):
         machine.serve(f"set -a; . ./infra{number}.env; etcdpy")
     check = f"export ETCDCTL_ENDPOINTS=10.0.1.12:2379\n{check}"
-    wait_until(lambda: machine.run(check).count(", false\n") == 3, DEADLINE_S, "three voters")
+    wait_until(lambda: machine.run(check).count(", false\n") == 3, LONG_DEADLINE_S, "three voters")
     assert '"Count" : 1\n' in machine.run(check)
 
 
@@ -295,7 +296,9 @@ def test_a_continuous_backup_is_restored(
     machine.run("openssl rand -hex 32 > backup.key")
     old = machine.serve("etcdpy --backup-url backups --backup-key-file backup.key")
     machine.run("etcdctl put greeting hello")
-    wait_until(lambda: "-2 " in machine.run(f"{listing.strip()} || true"), 60, "the shipping")
+    wait_until(
+        lambda: "-2 " in machine.run(f"{listing.strip()} || true"), DEADLINE_S, "the shipping"
+    )
     old.kill()
     machine.run(alone)
     restored = machine.serve("etcdpy --data-dir restored.etcd")
@@ -354,7 +357,7 @@ def test_a_proxy_registers_itself(machine: Machine, block: str) -> None:
     machine.start(block)
     members = "etcdctl --endpoints 10.0.2.1:23790 member list || true"
     listed = machine.localize(", 10.0.2.1:23790, ")
-    wait_until(lambda: listed in machine.run(members), DEADLINE_S, "the registration")
+    wait_until(lambda: listed in machine.run(members), LONG_DEADLINE_S, "the registration")
 
 
 @pytest.mark.soak
@@ -394,7 +397,7 @@ def test_the_runbooks_bring_the_data_back(
 
     member = machine.serve(start)
     machine.run("etcdctl put greeting hello")
-    wait_until(lambda: "-2 " in run(f"{listing.strip()} || true"), 60, "the shipping")
+    wait_until(lambda: "-2 " in run(f"{listing.strip()} || true"), DEADLINE_S, "the shipping")
     assert "result: intact" in run(check)
     member.kill()
     run(f"{salvage.strip()} || [ $? = 1 ]; mv salvaged.db backup.db")
@@ -472,7 +475,7 @@ def test_both_forms_of_exec_watch_see_the_key(machine: Machine, block: str) -> N
         machine.run(f"{V2} set /key changed")
         return all("changed\n" in watcher.output() for watcher in watchers)
 
-    wait_until(is_seen, DEADLINE_S, "the watchers' output")
+    wait_until(is_seen, LONG_DEADLINE_S, "the watchers' output")
 
 
 @pytest.mark.soak
@@ -494,5 +497,5 @@ def test_members_run_from_a_checkout(
     cluster.wait_for("ready at")
     (pid,) = re.findall(r"etcdpy2.log\) has process id (\d+)", cluster.output())
     os.kill(int(pid), signal.SIGTERM)
-    wait_until(lambda: not Path("/proc", pid).exists(), DEADLINE_S, "the member's exit")
+    wait_until(lambda: not Path("/proc", pid).exists(), LONG_DEADLINE_S, "the member's exit")
     checkout.start(f"cd src\n{restart}", has_defaults=False).wait_for("ready at")

@@ -5,6 +5,7 @@ import pytest
 import etcdpy
 from etcdpy.server.healing.join_rules import REPAIRS_MAX
 from etcdpy.testing import EtcdCluster
+from tests.harness.deadlines import DEADLINE_S
 
 
 def test_a_killed_leader_is_replaced_and_catches_up(etcd_cluster: EtcdCluster) -> None:
@@ -127,7 +128,7 @@ def test_a_member_that_ran_before_the_first_repair_can_ask_for_one(
     etcd_cluster.partition(removed)  # so it learns of its removal from a peer, and asks to return
     etcd_cluster.connect(member=wiped).members.remove(removed_id)
     etcd_cluster.heal()
-    assert removed.join(60)
+    assert removed.join(DEADLINE_S)
 
 
 @pytest.mark.soak

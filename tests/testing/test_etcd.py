@@ -11,9 +11,8 @@ import pytest
 
 import etcdpy
 from etcdpy.testing import Etcd
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import wait_until
-
-DEADLINE_S = 30
 
 
 def v2(etcd: Etcd, method: str, path: str, **options: object) -> dict:

@@ -5,10 +5,11 @@ import threading
 import pytest
 
 from etcdpy.base.system.daemon_threads import DaemonThreads
+from tests.harness.deadlines import DEADLINE_S
 
 
 def test_jobs_run_in_parallel_up_to_the_limit() -> None:
-    together = threading.Barrier(2, timeout=30)
+    together = threading.Barrier(2, timeout=DEADLINE_S)
 
     def meet() -> int:
         together.wait()

@@ -14,10 +14,10 @@ import pytest
 from etcdpy.base.system import process
 from etcdpy.base.system.process import raise_descriptor_limit, run_on_loop
 from etcdpy.base.system.signals import EXIT_CODE
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.pid_one import as_pid_one
 from tests.harness.seccomp import filtered
 
-DEADLINE_S = 60.0
 FILES = 300
 PRLIMIT = {"x86_64": "302", "aarch64": "261"}
 

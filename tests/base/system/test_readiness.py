@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from etcdpy.base.system.readiness import notify_systemd, set_systemd_status
+from tests.harness.deadlines import DEADLINE_S
 
 
 def test_systemd_is_notified_at_its_socket(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -15,7 +16,7 @@ def test_systemd_is_notified_at_its_socket(tmp_path: Path, monkeypatch: pytest.M
             systemd.bind("\0" + address[1:] if address[0] == "@" else address)
             monkeypatch.setenv("NOTIFY_SOCKET", address)
             notify_systemd()
-            systemd.settimeout(5.0)
+            systemd.settimeout(DEADLINE_S)
             assert systemd.recv(100) == b"READY=1"
             set_systemd_status("no\n quorum")
             assert systemd.recv(100) == b"STATUS=no quorum"
@@ -56,6 +57,6 @@ def test_a_slow_systemd_does_not_block_clients(
                 waiting_count += 1
         monkeypatch.setenv("NOTIFY_SOCKET", address)
         notify_systemd()
-        systemd.settimeout(5.0)
+        systemd.settimeout(DEADLINE_S)
         assert {systemd.recv(100) for _ in range(waiting_count)} == {b"WATCHDOG=1"}
         assert systemd.recv(100) == b"READY=1"

@@ -7,8 +7,8 @@ import sys
 import pytest
 
 from etcdpy.base.system.signals import EXIT_CODE, IGNORED_SIGNALS, TERMINATING_SIGNALS
+from tests.harness.deadlines import DEADLINE_S
 
-DEADLINE_S = 60.0
 BEGIN = "import os, signal; from etcdpy.base.system import signals\n{before}\nsignals.begin()\n"
 # Signal state that a process may inherit from its supervisor.
 BLOCKED = "signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())"

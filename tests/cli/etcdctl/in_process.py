@@ -5,12 +5,13 @@ import signal
 import sys
 import tempfile
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from pathlib import Path
 from typing import BinaryIO
 from unittest.mock import patch
 
 from etcdpy.cli.etcdctl.etcdctl import main
+from tests.harness.patient_etcdctl import long_defaults
 
 _STREAMS = ("stdin", "stdout", "stderr")
 
@@ -21,8 +22,13 @@ def run(
     stdin: bytes,
     directory: str,
     main: Callable[[], int] = main,
+    *,
+    is_patient: bool = True,
 ) -> tuple[int, bytes, bytes]:
-    """Run a command to completion, and return its exit code and output."""
+    """Run a command to completion, and return its exit code and output.
+
+    With `is_patient`, the timeouts that the command is not given are long.
+    """
     with tempfile.TemporaryFile() as given, _file() as out, _file() as err, _kept_signals():
         given.write(stdin)
         given.seek(0)
@@ -33,6 +39,7 @@ def run(
                 _streams(given, out, err),
                 patch.object(sys, "argv", ["etcdctl", *args]),
                 patch.dict(os.environ, environment, clear=True),
+                long_defaults() if is_patient else nullcontext(),
             ):
                 code = main()
                 sys.stdout.flush()

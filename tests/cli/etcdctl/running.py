@@ -9,10 +9,10 @@ from contextlib import contextmanager, suppress
 
 import pytest
 
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.originals import find_original
 from tests.harness.process import wait_until
 
-DEADLINE_S = 40.0
 OURS = (sys.executable, "-m", "etcdpy.cli.etcdctl")
 _ORIGINAL = find_original("etcdctl")
 ETCDS = pytest.param(

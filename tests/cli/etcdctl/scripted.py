@@ -13,6 +13,7 @@ import grpc
 from google.protobuf.message import Message
 
 from tests.cli.etcdctl.in_process import run
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.secure import Files
 
 #: In a list of responses: send nothing more until the client has cancelled the call.
@@ -43,7 +44,7 @@ class Scripted(grpc.GenericRpcHandler):
                 if response is not HANG:
                     yield response.SerializeToString()
                 elif is_active:
-                    ended.wait(30.0)
+                    ended.wait(DEADLINE_S)
 
         return grpc.stream_stream_rpc_method_handler(respond)
 

@@ -6,7 +6,7 @@ import select
 import sys
 from collections.abc import Mapping, Sequence
 
-_DEADLINE_S = 20.0
+from tests.harness.deadlines import DEADLINE_S
 
 
 def run_on_terminal(
@@ -25,7 +25,7 @@ def run_on_terminal(
     if child == 0:
         os.execve(command[0], command, {**os.environ, **environment})
     shown = b""
-    while select.select([terminal], (), (), _DEADLINE_S)[0]:
+    while select.select([terminal], (), (), DEADLINE_S)[0]:
         try:
             data = os.read(terminal, 65536)
         except OSError:  # this is how a terminal signals the end of its output

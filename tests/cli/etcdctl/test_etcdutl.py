@@ -22,6 +22,7 @@ from etcdpy.store.disk.files import OsFiles
 from etcdpy.store.storage import Storage
 from tests.cli.etcdctl.cluster import KINDS, LEAVES_SOCKETS, Etcdctl, started
 from tests.cli.etcdctl.in_process import run
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.etcdutl import CLEAN, etcdutl
 from tests.harness.originals import find_original
 from tests.harness.process import Kind, Member, wait_until
@@ -149,7 +150,9 @@ def test_check_v2store_reads_the_snapshot_and_the_log_after_it(tmp_path: Path) -
         for _ in range(25):
             Etcdctl(member)("put", "v3", "does not count")
         wait_until(
-            lambda: any(member.data_dir.glob("member/snapshots/*.snapshot")), 20.0, "a snapshot"
+            lambda: any(member.data_dir.glob("member/snapshots/*.snapshot")),
+            DEADLINE_S,
+            "a snapshot",
         )
         member.stop()
         assert etcdutl(*args) == (1, "", f"{CUSTOM}It holds v2 keys.\n")

@@ -16,6 +16,7 @@ from etcdpy.cli.etcdctl.output.progress import Progress
 from tests.cli.etcdctl.cluster import KINDS
 from tests.cli.etcdctl.in_process import run
 from tests.cli.etcdctl.terminal import run_on_terminal
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Member, wait_until
 
 pytestmark = [
@@ -53,7 +54,7 @@ def run_until(member: Member, state: Path, revision: int, *args: str) -> bytes:
         return state.exists() and json.loads(state.read_text())["revision"] >= revision
 
     try:
-        wait_until(has_reached, 20.0, f"{args} at revision {revision}")
+        wait_until(has_reached, DEADLINE_S, f"{args} at revision {revision}")
     finally:
         process.send_signal(signal.SIGINT)
         out, _ = process.communicate()

@@ -46,7 +46,7 @@ def version(program: str, *args: str) -> tuple[int, ...]:
 
 
 def cluster_for(session: str, kind: Kind, directory: Path) -> Cluster:
-    return Cluster(kind, directory, 3 if session == "cluster" else 1, *FLAGS)
+    return Cluster(kind, directory, 3 if session == "cluster" else 1, *FLAGS, steady=False)
 
 
 @pytest.mark.needs("etcdctl")

@@ -6,7 +6,8 @@ from signal import SIGINT, SIGTERM
 import pytest
 
 from tests.cli.etcdctl.cluster import LEAVES_SOCKETS, started
-from tests.cli.etcdctl.running import BOTH, DEADLINE_S, OURS, Running, is_running, stopped
+from tests.cli.etcdctl.running import BOTH, OURS, Running, is_running, stopped
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, wait_until
 
 pytestmark = LEAVES_SOCKETS

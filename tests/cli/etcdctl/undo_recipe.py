@@ -8,7 +8,7 @@ import sys
 from collections.abc import Mapping
 from pathlib import Path
 
-from tests.cli.etcdctl.running import DEADLINE_S
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import ROOT, wait_until
 from tests.style.blocks import get_block
 

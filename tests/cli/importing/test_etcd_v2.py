@@ -21,6 +21,7 @@ from etcdpy.tree import stored_membership
 from etcdpy.tree.node import walk_paths
 from etcdpy.tree.tree import Tree
 from tests.harness.cluster import request_json, wait_until_reconfigurable
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.originals import preferring
 from tests.harness.ports import free_port
 from tests.harness.process import Kind, Member, wait_until
@@ -109,7 +110,9 @@ def source(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFact
         for query in ("brief?ttl=0", "_hidden/kept", "binary?value=%FF", "t?dir=true&ttl=500"):
             assert member.request("PUT", f"/v2/keys/{query}").status == 201
         member.request("PUT", "/v2/keys/t?dir=true&ttl=900&prevExist=true")  # 3.5 rejects this
-        wait_until(lambda: member.request("GET", "/v2/keys/brief").status == 404, 20, "expiry")
+        wait_until(
+            lambda: member.request("GET", "/v2/keys/brief").status == 404, DEADLINE_S, "expiry"
+        )
         change_members(member)
         write_randomly(member, random.Random(1), 700)
         member.request("GET", "/v2/keys/a?quorum=true")

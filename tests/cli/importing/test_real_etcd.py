@@ -18,6 +18,7 @@ from tests.cli.importing.running import Outcome, imported, rejected, run_import
 from tests.cli.importing.workload import Client, enable_auth, read_v2, read_v3, write_keys
 from tests.cli.verify.checking import verify
 from tests.harness.cluster import Cluster
+from tests.harness.deadlines import DEADLINE_S, scaled
 from tests.harness.originals import find_original, preferring, version_of
 from tests.harness.process import Kind, Member, wait_until
 
@@ -93,7 +94,7 @@ def test_a_killed_etcd_is_imported_completely(
             write_keys(old, client, key_count, large_bytes)
             enable_auth(old, client)
             expected = read_v3(client), read_v2(old)
-            wait_until(lambda: any(database.parent.glob("*.snap")), 60, "a v2 snapshot")
+            wait_until(lambda: any(database.parent.glob("*.snap")), DEADLINE_S, "a v2 snapshot")
             assert "locked by a running etcd: stop it first" in rejected(old.data_dir, new.data_dir)
     if has_old_database:
         shutil.copy(tmp_path / "db", database)
@@ -126,7 +127,7 @@ def test_every_acknowledged_write_survives_a_kill_under_load(release, tmp_path, 
         threads = [Thread(target=write, args=(client, writer)) for writer in range(4)]
         for thread in threads:
             thread.start()
-        wait_until(lambda: len(acknowledged) > 1600, 120, "enough writes")
+        wait_until(lambda: len(acknowledged) > 1600, scaled(120), "enough writes")
         old.kill()
         for thread in threads:
             thread.join()

@@ -9,6 +9,7 @@ import grpc
 
 from etcdpy.pb import auth_pb2
 from etcdpy.pb import rpc_pb2 as rpc
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Member
 
 V2_ROOT = {"Authorization": "Basic " + base64.b64encode(b"root:v2pw").decode()}
@@ -30,7 +31,7 @@ class Client:
         name = "Compaction" if name == "Compact" else name
         request = getattr(rpc, f"{name}Request")(**fields).SerializeToString()
         call = self._channel.unary_unary(f"/etcdserverpb.{method_name}")
-        response = call(request, timeout=60, metadata=self._metadata)
+        response = call(request, timeout=DEADLINE_S, metadata=self._metadata)
         return getattr(rpc, f"{name}Response").FromString(response)
 
     def fails(self, method_name: str, /, **fields: Any) -> bool:
@@ -56,7 +57,7 @@ def write_keys(member: Member, client: Client, count: int, large_bytes: int) -> 
     client.call("Lease/LeaseGrant", ID=1, TTL=3600)
 
     def write(first: int) -> None:
-        with member.connect(deadline_s=60) as connection:
+        with member.connect(deadline_s=DEADLINE_S) as connection:
             for number in range(first, count, WRITERS):
                 form = {"value": f"välue {number}"} | ({"ttl": "3600"} if number % 3 else {})
                 assert (
@@ -125,7 +126,7 @@ def enable_auth(member: Member, client: Client) -> None:
     assert client.fails("KV/Put", key=b"b")
     assert client.fails("Auth/RoleAdd", name="no")
     client.log_in("root", "rootpw")
-    with member.connect(deadline_s=60) as connection:
+    with member.connect(deadline_s=DEADLINE_S) as connection:
         user = '{"user": "root", "password": "v2pw"}'
         assert connection.request("PUT", "/v2/auth/users/root", user).status == 201
         assert connection.request("PUT", "/v2/auth/enable").status == 200
@@ -158,7 +159,7 @@ def read_v2(member: Member) -> dict[str, Any]:
     def without_ttl(node: dict[str, Any]) -> dict[str, Any]:
         return node | {"ttl": None, "nodes": [without_ttl(one) for one in node.get("nodes", ())]}
 
-    with member.connect(deadline_s=60) as connection:
+    with member.connect(deadline_s=DEADLINE_S) as connection:
         assert connection.request("GET", "/v2/auth/users").status == 401
         listing, hidden, users = (
             connection.request("GET", f"/v2/{path}", headers=V2_ROOT).json()

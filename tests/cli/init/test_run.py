@@ -13,7 +13,7 @@ import pytest
 
 import etcdpy
 from tests.cli.init.commands import ISOLATED, init
-from tests.harness.auth_requests import PATIENT_VARIABLES
+from tests.harness.patient_etcdctl import PATIENT_VARIABLES
 from tests.style.blocks import get_block
 
 LOOPBACK = ("127.0.0.1", "127.0.0.2", "127.0.0.3")

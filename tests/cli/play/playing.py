@@ -14,11 +14,13 @@ from pathlib import Path
 from typing import Any, TypeVar
 from urllib.parse import urlsplit
 
+from tests.harness.deadlines import scaled
+
 _T = TypeVar("_T")
 
 COMMAND = (sys.executable, "-m", "etcdpy", "play")
 CONSOLE = {"X-Etcdpy-Console": "1"}
-DEADLINE_S = 90
+DEADLINE_S = scaled(90)
 
 
 def eventually(find: Callable[[], _T | None]) -> _T:

@@ -17,6 +17,7 @@ from etcdpy.server.backup.envelope import read_key_file
 from etcdpy.server.restore.continuous.times import format_time
 from etcdpy.server.restore.continuous.verification import verify_backup
 from tests.harness.cluster import Cluster
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, Member, ServerError, wait_until
 from tests.harness.restore_commands import etcdctl, etcdpy
 from tests.server.restore.continuous.backups import (
@@ -177,7 +178,7 @@ def test_members_restored_to_different_moments_reject_each_other(tmp_path: Path)
             restore(member, url, "--to-index", index)
             member.launch()
         for member in cluster.members:
-            member.wait_for_log("cluster ID mismatch", deadline_s=60)
+            member.wait_for_log("cluster ID mismatch", deadline_s=DEADLINE_S)
 
 
 def test_a_member_is_restored_to_a_point_in_time_from_its_own_backup(tmp_path: Path) -> None:
@@ -192,7 +193,9 @@ def test_a_member_is_restored_to_a_point_in_time_from_its_own_backup(tmp_path: P
                 span["to"]["revision"] for one in timelines for span in one["ranges"]
             ]
 
-        wait_until(lambda: any(url.glob("*/*")) and is_shipped(), 60, f"revision {revision}")
+        wait_until(
+            lambda: any(url.glob("*/*")) and is_shipped(), DEADLINE_S, f"revision {revision}"
+        )
 
     with Member(Kind.ETCDPY, tmp_path / "old", "--bcrypt-cost", "4", *flags) as old:
         old.start().request("PUT", "/v2/keys/a", {"value": "kept"})

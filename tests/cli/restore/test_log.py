@@ -21,6 +21,7 @@ from etcdpy.server.restore.continuous.spooling import Spool
 from etcdpy.server.restore.continuous.times import format_time_ms
 from etcdpy.tree.command import CommandKind
 from tests.cli.etcdctl import in_process
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.kubernetes_objects import ACTIVE, TERMINATING
 from tests.harness.process import Kind, Member, wait_until
 from tests.harness.restore_commands import etcdctl, etcdpy
@@ -151,14 +152,16 @@ def test_the_printed_command_undoes_a_deletion_in_each_api(tmp_path):
     with Member(Kind.ETCDPY, tmp_path, f"--backup-url={url}", key) as member:
         member.start()
         etcdctl(member, "put", "/app/a", "three")
-        wait_for_checkpoints([member], 60)
+        wait_for_checkpoints([member], DEADLINE_S)
         member.request("PUT", "/v2/keys/dir/a?value=two")
         lease = etcdctl(member, "lease", "grant", "3").split()[1]
         etcdctl(member, "put", "/app/lock", "", "--lease", lease)
-        wait_until(lambda: not etcdctl(member, "get", "/app/lock"), 60, "the lease's expiry")
+        wait_until(
+            lambda: not etcdctl(member, "get", "/app/lock"), DEADLINE_S, "the lease's expiry"
+        )
         etcdctl(member, "del", "--prefix", "/app/")
         member.request("DELETE", "/v2/keys/dir?recursive=true")
-        wait_until_shipped([member], 60)
+        wait_until_shipped([member], DEADLINE_S)
         for prefix, row in {"/app/": f"expire  /app/lock (lease {lease})", "/dir": "/dir/"}.items():
             code, output, errors = etcdpy(tmp_path, "backup", "log", url, prefix, key, "--since=1h")
             assert (code, row in output) == (0, True), errors

@@ -16,14 +16,14 @@ from etcdpy.cli.restore.suggestions import quote
 from etcdpy.server.restore.continuous import accidents, deletions
 from tests.cli.etcdctl import in_process
 from tests.cli.etcdctl.cluster import LEAVES_SOCKETS
-from tests.cli.etcdctl.v2.our_etcdctl import PATIENT
+from tests.harness.deadlines import DEADLINE_S
+from tests.harness.patient_etcdctl import PATIENT_FLAGS
 from tests.harness.process import Kind, Member, wait_until
 from tests.harness.shipping import wait_until_shipped
-from tests.server.backup.shipping.helpers import DEADLINE_S, QUICK
+from tests.server.backup.shipping.helpers import QUICK
 
 pytestmark = LEAVES_SOCKETS
 both_apis = pytest.mark.parametrize("api", [2, 3])
-V3_PATIENT = ("--command-timeout=60s",)
 ROOTS = (f"/app{number:02}" for number in count())
 
 
@@ -56,7 +56,11 @@ class App:
 
     def ctl(self, *words, api=0, stdin=b""):
         words = [self.root + word[1:] if word.startswith("@") else word for word in words]
-        main, patient = (v2_main, PATIENT) if (api or self.api) == 2 else (v3_main, V3_PATIENT)
+        main, patient = (
+            (v2_main, PATIENT_FLAGS["2"])
+            if (api or self.api) == 2
+            else (v3_main, PATIENT_FLAGS["3"])
+        )
         line = ["--endpoints", self.member.client_url, *patient, *words]
         return in_process.run(line, {}, stdin, "/", main)[1].decode(errors="surrogateescape")
 

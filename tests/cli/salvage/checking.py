@@ -27,9 +27,10 @@ from etcdpy.cli.salvage.command import COMMAND
 from etcdpy.mvcc.encoded_kv import decode_kv
 from etcdpy.server.restore.snapshot_file_v2 import read_v2
 from etcdpy.server.restore.snapshot_file_v3 import SnapshotFileReader, check_digest
+from tests.harness.deadlines import scaled
 from tests.harness.process import Kind, Member, run_to_end
 
-DEADLINE_S = 180.0
+DEADLINE_S = scaled(180)
 
 
 class Contents(NamedTuple):

@@ -13,6 +13,7 @@ import pytest
 from etcdpy.cli import main
 from etcdpy.cli.serve import grpc_proxy_command as command
 from etcdpy.server.proxy.grpc.settings import Settings
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.originals import find_original
 
 pytestmark = pytest.mark.usefixtures("restored_logging")
@@ -93,7 +94,7 @@ def test_invalid_flags_get_etcds_error_messages(
         text=True,
         check=False,
         cwd=tmp_path,
-        timeout=20,
+        timeout=DEADLINE_S,
     )
     assert (capsys.readouterr().err, real.returncode) == (real.stderr, 1)
 

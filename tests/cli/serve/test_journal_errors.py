@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import ROOT
 
 MEMBER = (
@@ -40,7 +41,7 @@ def fail(directory: Path, arguments: list[str], *, is_journal: bool = True) -> l
             cwd=directory,
             stdout=stream,
             stderr=stream,
-            timeout=60,
+            timeout=DEADLINE_S,
             check=False,
         )
     assert done.returncode

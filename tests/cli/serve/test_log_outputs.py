@@ -21,6 +21,7 @@ from etcdpy.base.errors import ConfigError
 from etcdpy.cli.serve import log_outputs
 from etcdpy.cli.serve.log_outputs import JournalOutput
 from etcdpy.server.settings.flags.rotation import LogRotation
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import wait_until
 
 log = logging.getLogger("etcdpy.embed")
@@ -34,7 +35,7 @@ def journal(tmp_path: Path) -> Iterator[Callable[[], dict[str, str]]]:
     """A fake systemd journal. Yields a function that returns the fields of its next datagram."""
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as listener:
         listener.bind(str(tmp_path / "journal"))
-        listener.settimeout(10)
+        listener.settimeout(DEADLINE_S)
 
         def read() -> dict[str, str]:
             fields = {}
@@ -309,7 +310,7 @@ def write_one_by_one(path: Path, rotation: LogRotation, count: int) -> None:
 
     for number in range(count):
         log.info("line %d", number)
-        wait_until(partial(is_written, number), 10, "a line")
+        wait_until(partial(is_written, number), DEADLINE_S, "a line")
 
 
 def rotated_files(path: Path) -> list[Path]:
@@ -329,7 +330,9 @@ def test_a_large_log_file_is_rotated_and_no_line_is_lost(tmp_path: Path) -> None
 def test_rotated_files_are_limited_in_number_and_compressed(tmp_path: Path) -> None:
     path = tmp_path / "etcd.log"
     write_one_by_one(path, LogRotation(150, backups_max=1, is_compressed=True), 3)
-    wait_until(lambda: [file.suffix for file in rotated_files(path)] == [".gz"], 10, "one file")
+    wait_until(
+        lambda: [file.suffix for file in rotated_files(path)] == [".gz"], DEADLINE_S, "one file"
+    )
     assert b'"line ' in gzip.decompress(rotated_files(path)[0].read_bytes())
 
 
@@ -340,7 +343,7 @@ def test_old_rotated_files_are_removed(tmp_path: Path) -> None:
         file.touch()
         os.utime(file, (0, 0))
     write_one_by_one(path, LogRotation(150, age_s_max=86400), 2)
-    wait_until(lambda: not old.exists(), 10, "the old file to be gone")
+    wait_until(lambda: not old.exists(), DEADLINE_S, "the old file to be gone")
     assert other.exists()
     assert len(rotated_files(path)) == 2  # including the file that was just rotated
 

@@ -13,6 +13,7 @@ from etcdpy.cli.serve.scheduler_tuning import INTERVAL_S, TIME_SLICE_NS, tune_sc
 from etcdpy.cluster.snapshots import taking
 from etcdpy.server.replica import notifier
 from etcdpy.server.v2 import listing_body
+from tests.harness.deadlines import DEADLINE_S
 
 GET_ATTRIBUTES = {"x86_64": 315, "aarch64": 275}
 #: The first Linux version that honours and reports a requested time slice.
@@ -49,7 +50,11 @@ def run_and_show(first: str = "") -> str:
         pytest.skip("a seccomp filter is active")
     script = first + SHOW.format(number=number, nice=NICE)
     return subprocess.run(
-        [sys.executable, "-c", script], check=True, capture_output=True, text=True, timeout=60
+        [sys.executable, "-c", script],
+        check=True,
+        capture_output=True,
+        text=True,
+        timeout=DEADLINE_S,
     ).stdout
 
 

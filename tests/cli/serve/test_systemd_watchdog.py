@@ -14,13 +14,13 @@ import pytest
 
 from etcdpy.store.directory.datadir import lock_directory
 from etcdpy.store.disk.files import OsFiles
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import ALONE, ROOT, tied_to_parent
 
 pytestmark = [
     pytest.mark.skipif(sys.platform != "linux", reason="systemd needs Linux"),
 ]
 
-DEADLINE_S = 60.0
 LIMIT_S = 0.2
 ALIVE = b"WATCHDOG=1"
 HANG, STALL = signal.SIGWINCH, signal.SIGURG

@@ -22,6 +22,7 @@ from etcdpy.store.wal.writer import Limits
 from tests.cli.etcdctl.cluster import LEAVES_SOCKETS
 from tests.cli.verify.checking import fill, flip, verify
 from tests.harness import commands
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, Member, wait_until
 from tests.integration.archives import unpack
 from tests.integration.storage.members import set_file_bytes
@@ -55,7 +56,7 @@ def wait_for_due_snapshot(member, client):
         saved = re.findall(r"saved snapshot at index (\d+)", member.log_text())
         return index - max(map(int, saved), default=0) <= SNAPSHOT_COUNT
 
-    wait_until(is_saved, 30, "the snapshot that is due")
+    wait_until(is_saved, DEADLINE_S, "the snapshot that is due")
 
 
 @pytest.fixture(scope="module")
@@ -65,7 +66,9 @@ def original(tmp_path_factory):
     with Member(Kind.ETCDPY, tmp_path_factory.mktemp("member"), *flags) as member:
         set_file_bytes(member, 10_000)
         totals = fill(member.start(), partial(wait_for_due_snapshot, member))
-        wait_until(lambda: len(files_of(member.data_dir, ".snapshot")) == 2, 30, "two snapshots")
+        wait_until(
+            lambda: len(files_of(member.data_dir, ".snapshot")) == 2, DEADLINE_S, "two snapshots"
+        )
         member.kill()
     append(member.data_dir, *[b""] * 16)
     return member.data_dir, totals
@@ -241,7 +244,9 @@ def test_quiet_prints_only_problems_even_if_the_replay_logs(path):
         file.unlink()
     flip(files_of(path, ".index")[0], 40)
     command = [*commands.ETCDPY, "verify", "--quiet", str(path)]
-    result = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+    result = subprocess.run(
+        command, capture_output=True, text=True, timeout=DEADLINE_S, check=False
+    )
     assert (result.returncode, result.stdout, result.stderr.count("\n")) == (1, "", 1)
 
 

@@ -18,6 +18,7 @@ from etcdpy.cli.verify.report import CannotCheckError
 from tests.cli.etcdctl.cluster import KINDS, LEAVES_SOCKETS, Etcdctl
 from tests.cli.verify.checking import fill, flip, verify
 from tests.harness import commands
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, Member, wait_until
 
 pytestmark = LEAVES_SOCKETS
@@ -115,7 +116,9 @@ def test_a_killed_members_directory_has_its_totals_until_its_log_is_damaged(save
 def test_a_running_member_is_not_checked(kind, tmp_path):
     with Member(kind, tmp_path, "--enable-v2") as member:
         command = [*commands.ETCDPY, "verify", str(member.start().data_dir)]
-        result = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+        result = subprocess.run(
+            command, capture_output=True, text=True, timeout=DEADLINE_S, check=False
+        )
     assert (result.returncode, "stop" in result.stderr) == (2, True), result.stderr
 
 
@@ -191,7 +194,7 @@ def test_a_continuous_backup(tmp_path):
     flag = f"--backup-key-file={key}"
     with Member(Kind.ETCDPY, tmp_path, f"--backup-url={backup}", flag) as member:
         Etcdctl(member.start())("put", "a", "b")
-        wait_until(lambda: any(backup.glob("*/checkpoints/[0-9]*")), 60, "a checkpoint")
+        wait_until(lambda: any(backup.glob("*/checkpoints/[0-9]*")), DEADLINE_S, "a checkpoint")
         member.stop()
     assert verify(backup, flag, "--quiet") == (0, "", "")
     assert verify(f"file://{backup}", flag).out.endswith("result: intact\n")

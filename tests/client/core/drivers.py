@@ -9,8 +9,7 @@ from etcdpy.client.core.aio_session import AsyncSession
 from etcdpy.client.core.aio_streams import AsyncWatcher
 from etcdpy.client.core.pool import ChannelPool
 from etcdpy.client.core.streams import Watcher
-
-DEADLINE_S = 20.0
+from tests.harness.deadlines import DEADLINE_S
 
 
 class Threads:

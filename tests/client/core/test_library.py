@@ -28,9 +28,9 @@ from etcdpy.http.tls.contexts import ServerTls
 from etcdpy.http.tls.settings import TlsSettings
 from etcdpy.pb import rpc_pb2
 from etcdpy.pb.errors import INVALID_TOKEN
-from tests.client.core.drivers import DEADLINE_S
 from tests.client.core.servers import GET, PUT, Scripted, silent_address
 from tests.harness.certificates import Authority
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.interrupts import interrupted
 from tests.harness.process import wait_until
 from tests.http.server import ServerThread

@@ -7,8 +7,8 @@ from etcdpy.client.core import balancer
 from etcdpy.client.core.balancer import Balancer, DialSchedule
 from etcdpy.client.core.retry import STALLED, CallRetry
 from etcdpy.http.grpc.client_call import CallResult
-from tests.client.core.drivers import DEADLINE_S
 from tests.client.core.servers import GET, PUT, Scripted
+from tests.harness.deadlines import DEADLINE_S
 
 
 @pytest.fixture

@@ -14,8 +14,8 @@ from etcdpy.client.core.options import ChannelOptions
 from etcdpy.http.grpc.keepalive import PING_FAILED, KeepaliveParams
 from etcdpy.pb.requests import RangeRequest
 from tests.client.core.servers import GET, PUT, Scripted, silent_address
+from tests.harness.deadlines import DEADLINE_S
 
-DEADLINE_S = 20.0
 NO_LEADER = (Code.UNAVAILABLE, "etcdserver: no leader")
 TIMED_OUT = (Code.UNAVAILABLE, "etcdserver: request timed out")
 STARTING = (Code.FAILED_PRECONDITION, "etcdserver: not capable")  # the codes of etcd 3.6

@@ -11,9 +11,8 @@ from etcdpy.cluster.apply.data_format import DataFormat
 from etcdpy.store.directory.datadir import DataDir
 from etcdpy.store.directory.layout import FORMAT_NAME
 from etcdpy.store.disk.files import OsFiles
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import wait_until
-
-DEADLINE_S = 10.0
 
 
 class SlowFiles(OsFiles):

@@ -13,11 +13,11 @@ from etcdpy.cluster.membership.clocks import WallClock
 from etcdpy.server.monitoring.handlers import get_probing
 from etcdpy.tree.tree import EXPIRATION_NS_MIN
 from tests.harness.cluster import Cluster, ClusterMember
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, wait_until
 from tests.http.backend import TreeBackend
 from tests.http.direct_calls import call_handler
 
-DEADLINE_S = 60.0
 OFFSET_S = 30.0
 SECOND_NS = 1_000_000_000
 YEAR_1990_S = 631_152_000
@@ -35,7 +35,7 @@ def test_a_member_reports_its_time_to_older_releases_that_request_it() -> None:
 
 @pytest.fixture
 def cluster(tmp_path: Path) -> Iterator[Cluster]:
-    with Cluster(Kind.ETCDPY, tmp_path, 2, clocks=True) as members:
+    with Cluster(Kind.ETCDPY, tmp_path, 2, clocks=True, steady=False) as members:
         yield members
 
 
@@ -131,7 +131,7 @@ def test_a_pause_between_two_clock_readings_is_not_a_jump(
 
 
 def test_a_key_expires_whatever_the_clock_shows(tmp_path: Path) -> None:
-    with Cluster(Kind.ETCDPY, tmp_path, 1, clocks=True) as cluster:
+    with Cluster(Kind.ETCDPY, tmp_path, 1, clocks=True, steady=False) as cluster:
         (member,) = cluster.members
         member.move_clock(YEAR_1990_S - time.time())
         cluster.start()

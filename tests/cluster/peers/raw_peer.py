@@ -10,6 +10,7 @@ from zlib import crc32
 
 from etcdpy.consensus.codec import encode_messages
 from etcdpy.consensus.messages import Message
+from tests.harness.deadlines import DEADLINE_S
 from tests.http.peering import (
     Node,
     faster,
@@ -81,7 +82,7 @@ class RawConnection:
     async def wait_closed(self) -> None:
         """Wait until the other side has closed."""
         try:
-            async with asyncio.timeout(10):
+            async with asyncio.timeout(DEADLINE_S):
                 while await self.reader.read(4096):
                     pass
         except ConnectionError:

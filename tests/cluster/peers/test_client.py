@@ -3,8 +3,8 @@
 import asyncio
 
 from etcdpy.cluster.peers.client import PeerClient
+from tests.harness.deadlines import DEADLINE_S
 
-DEADLINE_S = 30.0
 PIECES = (b"HTTP/1.1 200 OK\r\nContent-Length: 10\r\n\r\n01234", b"56789")
 
 

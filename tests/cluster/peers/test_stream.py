@@ -13,9 +13,9 @@ from etcdpy.cluster.peers.protocol import Cause, Handshake
 from etcdpy.cluster.peers.stream import CloseReason, IncomingStream, OutgoingStream, PeerStream
 from etcdpy.consensus.codec import encode_messages
 from etcdpy.consensus.messages import Message, MessageKind
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.virtual_time import run_virtual
 from tests.http.peering import (
-    DEADLINE_S,
     SNAPSHOT,
     Node,
     append,

@@ -8,8 +8,8 @@ from etcdpy.cluster.peers.peer import Peer
 from etcdpy.cluster.peers.protocol import Cause, PeerConnectionError
 from etcdpy.cluster.peers.stream import OutgoingStream
 from etcdpy.consensus.messages import Message, MessageKind, SnapshotRequest
+from tests.harness.deadlines import DEADLINE_S
 from tests.http.peering import (
-    DEADLINE_S,
     LIMITS,
     SNAPSHOT,
     Node,

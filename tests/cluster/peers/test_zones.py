@@ -20,8 +20,7 @@ from etcdpy.server.discovery.v2_registry import open_registry
 from etcdpy.server.healing.join_loop import expand
 from etcdpy.server.proxy.v2.upstream import Timeouts, Upstream, UpstreamError
 from tests.harness.certificates import Authority
-
-DEADLINE_S = 30.0
+from tests.harness.deadlines import DEADLINE_S
 
 
 @pytest.fixture

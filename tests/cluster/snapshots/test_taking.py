@@ -23,6 +23,7 @@ from etcdpy.tree.snapshot_install import replace_state
 from etcdpy.tree.tree import Tree
 from tests.cluster.apply import ledger
 from tests.cluster.apply.ledger import Ledger, Written
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.virtual_time import run_virtual
 from tests.simulation.disk import RESTORERS
 from tests.store.helpers import Storage, entry, open_store, simulated
@@ -31,7 +32,6 @@ from tests.tree import writes
 SNAPSHOT_COUNT = 5
 TAIL_COUNT = 5000
 CONF = ConfState((1, 2, 3))
-DEADLINE_S = 20.0
 TERM_STARTS = [TermStart(1, 1, 77)]
 
 

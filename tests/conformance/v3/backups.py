@@ -5,10 +5,10 @@ from pathlib import Path
 
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.conformance.v3.player import Player
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.originals import find_original
 
 ETCDCTL = find_original("etcdctl")
-DEADLINE_S = 30.0
 KV = "/etcdserverpb.KV/"
 ALL = rpc.RangeRequest(key=b"\0", range_end=b"\0")
 

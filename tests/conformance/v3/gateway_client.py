@@ -6,8 +6,9 @@ import re
 from typing import Any
 from urllib.parse import urlsplit
 
+from tests.harness.deadlines import DEADLINE_S
+
 _IDS = {"cluster_id", "member_id", "raft_term"}
-_DEADLINE_S = 20.0
 
 
 def clean(value: Any, mask: list[str]) -> Any:
@@ -29,7 +30,7 @@ def ask(url: str, step: dict[str, Any], saved: dict[str, str]) -> list[Any]:
     body, mask = step.get("body", {}), step.get("mask", [])
     text = body["text"] if isinstance(body, dict) and "text" in body else json.dumps(body)
     headers = {name: fill(value) for name, value in step.get("headers", {}).items()}
-    connection = http.client.HTTPConnection(urlsplit(url).netloc, timeout=_DEADLINE_S)
+    connection = http.client.HTTPConnection(urlsplit(url).netloc, timeout=DEADLINE_S)
     connection.request(step.get("method", "POST"), step["path"], fill(text), headers)
     response = connection.getresponse()
     kind = response.getheader("Content-Type")

@@ -15,9 +15,9 @@ from etcdpy.pb import rpc_pb2 as rpc
 from tests.conformance.v3.recordings import Scenario, Script
 from tests.conformance.v3.streams import Stream
 from tests.harness.cluster import Cluster
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import wait_until
 
-DEADLINE_S = 20.0
 #: Methods whose messages are not named after them.
 _NAMES = {"Compact": "Compaction", "Observe": "Leader"}
 #: Services that are not in etcd's main package.

@@ -3,11 +3,11 @@
 import os
 import subprocess
 
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.originals import find_original
 from tests.harness.process import Member
 
 ETCDCTL = find_original("etcdctl")
-DEADLINE_S = 20.0
 
 
 def ctl(member: Member, *arguments: str, stdin: str = "") -> str:

@@ -11,6 +11,7 @@ from etcdpy.cli.etcdctl import etcdutl
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.cli.etcdctl import in_process
 from tests.conformance.v3.backups import ctl
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.originals import find_original
 from tests.harness.process import Kind, Member
 from tests.mvcc.grpc_server import Server
@@ -29,7 +30,9 @@ class Side(Member):
     def save(self) -> Path:
         backup = self.directory / "backup.db"
         with grpc.insecure_channel(f"127.0.0.1:{self.client_port}") as channel:
-            parts = channel.unary_stream("/etcdserverpb.Maintenance/Snapshot")(b"", timeout=30)
+            parts = channel.unary_stream("/etcdserverpb.Maintenance/Snapshot")(
+                b"", timeout=DEADLINE_S
+            )
             backup.write_bytes(b"".join(rpc.SnapshotResponse.FromString(one).blob for one in parts))
         return backup
 

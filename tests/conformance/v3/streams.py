@@ -10,10 +10,11 @@ import grpc
 from google.protobuf.message import Message
 
 from tests.conformance.v3.recordings import Script
+from tests.harness.deadlines import scaled
 
 #: How long to wait for an expected response, and for one that should not come. If the latter
 #: arrives late, it shows up in the next step.
-PATIENCE_S = 20.0
+PATIENCE_S = scaled(20)
 QUIET_S = 0.05
 
 

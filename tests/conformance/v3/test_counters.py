@@ -18,9 +18,9 @@ from etcdpy.pb import election_pb2, lock_pb2
 from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.server.v3.gateway.paths import METHODS
 from tests.conformance.v3.player import Player
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, Member, ServerError, wait_until
 
-DEADLINE_S = 30
 #: The short names of the counters. Those of gRPC follow the method, as in `Put started`.
 NAMES = {
     **{f"etcd_mvcc_{name}_total": name for name in ("range", "put", "delete", "txn")},

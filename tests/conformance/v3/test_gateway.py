@@ -20,9 +20,10 @@ import pytest
 from websockets.exceptions import ConnectionClosed
 from websockets.sync.client import connect
 
-from tests.conformance.v3.gateway_client import _DEADLINE_S, ask
+from tests.conformance.v3.gateway_client import ask
 from tests.conformance.v3.recordings import Scenario, scenarios
 from tests.harness.auth_requests import http as request
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import AS_3_5, Kind, Member
 
 
@@ -66,15 +67,15 @@ PUT = {"path": "/v3/kv/put", "body": {"key": "YQ==", "value": "MQ=="}}
 def test_calls_work_over_a_websocket(kind: Kind, tmp_path: Path) -> None:
     with Member(kind, tmp_path) as member:
         url = member.start().client_url.replace("http", "ws", 1)
-        with connect(f"{url}/v3/watch", open_timeout=_DEADLINE_S) as socket:
+        with connect(f"{url}/v3/watch", open_timeout=DEADLINE_S) as socket:
             socket.send(CREATE)
-            assert json.loads(socket.recv(_DEADLINE_S))["result"]["created"]
+            assert json.loads(socket.recv(DEADLINE_S))["result"]["created"]
             ask(member.client_url, PUT, {})
-            (event,) = json.loads(socket.recv(_DEADLINE_S))["result"]["events"]
+            (event,) = json.loads(socket.recv(DEADLINE_S))["result"]["events"]
             assert event["kv"]["value"] == "MQ=="
-        with connect(f"{url}/v3/kv/range", open_timeout=_DEADLINE_S) as socket:
+        with connect(f"{url}/v3/kv/range", open_timeout=DEADLINE_S) as socket:
             socket.send('{"key": "YQ=="}')
-            assert json.loads(socket.recv(_DEADLINE_S))["kvs"][0]["value"] == "MQ=="
+            assert json.loads(socket.recv(DEADLINE_S))["kvs"][0]["value"] == "MQ=="
 
 
 def test_a_browser_logs_in_with_the_websocket_subprotocol(tmp_path: Path) -> None:
@@ -92,9 +93,9 @@ def test_a_browser_logs_in_with_the_websocket_subprotocol(tmp_path: Path) -> Non
         cookie = {"Cookie": f"token={token['token']}; other={'x' * 9000}"}
 
         def put(**options: Any) -> tuple[str | None, list[str]]:
-            with connect(url, open_timeout=_DEADLINE_S, **options) as socket:
+            with connect(url, open_timeout=DEADLINE_S, **options) as socket:
                 socket.send(json.dumps(PUT["body"]))
-                return socket.subprotocol, list(json.loads(socket.recv(_DEADLINE_S)))
+                return socket.subprotocol, list(json.loads(socket.recv(DEADLINE_S)))
 
         assert put(subprotocols=["Bearer", token["token"]]) == ("Bearer", ["header"])
         assert put(subprotocols=["Bearer", "wrong"]) == ("Bearer", ["error"])
@@ -105,7 +106,7 @@ def test_a_browser_logs_in_with_the_websocket_subprotocol(tmp_path: Path) -> Non
 def test_a_streamed_request_body_is_processed_as_it_arrives(tmp_path: Path) -> None:
     with Member(Kind.ETCDPY, tmp_path) as member:
         address = urlsplit(member.start().client_url).netloc
-        client = http.client.HTTPConnection(address, timeout=_DEADLINE_S)
+        client = http.client.HTTPConnection(address, timeout=DEADLINE_S)
         client.putrequest("POST", "/v3/watch")
         client.putheader("Transfer-Encoding", "chunked")
         client.endheaders()
@@ -144,7 +145,7 @@ def test_a_watch_ends_when_its_client_disconnects_or_half_closes(tmp_path: Path)
         head = f"POST /v3/watch HTTP/1.1\r\nHost: x\r\nContent-Length: {len(CREATE)}\r\n\r\n"
         clients = [socket.create_connection((address.hostname, address.port)) for _ in range(2)]
         for client in clients:
-            client.settimeout(_DEADLINE_S)
+            client.settimeout(DEADLINE_S)
             client.sendall((head + CREATE).encode())
             read_until(client, b"created")
         assert watches_of(member) == 2
@@ -152,7 +153,7 @@ def test_a_watch_ends_when_its_client_disconnects_or_half_closes(tmp_path: Path)
         clients[1].shutdown(socket.SHUT_WR)
         read_until(clients[1], b"context canceled")
         clients[1].close()
-        deadline_s = time.monotonic() + _DEADLINE_S
+        deadline_s = time.monotonic() + DEADLINE_S
         while watches_of(member) and time.monotonic() < deadline_s:
             time.sleep(0.01)
         assert watches_of(member) == 0
@@ -164,7 +165,7 @@ def test_a_watch_ends_when_its_client_disconnects_or_half_closes(tmp_path: Path)
 def test_an_invalid_stream_message_is_rejected(body: str, tmp_path: Path) -> None:
     with Member(Kind.ETCDPY, tmp_path) as member:
         url = member.start().client_url
-        connection = http.client.HTTPConnection(urlsplit(url).netloc, timeout=_DEADLINE_S)
+        connection = http.client.HTTPConnection(urlsplit(url).netloc, timeout=DEADLINE_S)
         connection.request("POST", "/v3/watch", body)
         response = connection.getresponse()
         assert (response.status, json.loads(response.read())["code"]) == (400, 3)
@@ -174,7 +175,7 @@ def test_an_invalid_stream_message_is_rejected(body: str, tmp_path: Path) -> Non
 def test_a_truncated_body_is_rejected_with_a_message(tmp_path: Path) -> None:
     with Member(Kind.ETCDPY, tmp_path) as member:
         url = member.start().client_url
-        connection = http.client.HTTPConnection(urlsplit(url).netloc, timeout=_DEADLINE_S)
+        connection = http.client.HTTPConnection(urlsplit(url).netloc, timeout=DEADLINE_S)
         connection.request("POST", "/v3/kv/range", headers={"Transfer-Encoding": "chunked"})
         connection.send(b"zz\r\n")
         output = json.loads(connection.getresponse().read())["message"]
@@ -185,9 +186,9 @@ def test_a_truncated_body_is_rejected_with_a_message(tmp_path: Path) -> None:
 def test_an_endless_text_message_closes_its_websocket(tmp_path: Path) -> None:
     with Member(Kind.ETCDPY, tmp_path) as member:
         url = member.start().client_url.replace("http", "ws", 1)
-        client = connect(f"{url}/v3/watch", open_timeout=_DEADLINE_S)
+        client = connect(f"{url}/v3/watch", open_timeout=DEADLINE_S)
         with client, pytest.raises(ConnectionClosed):  # noqa: PT012 - any of them may meet it
             for _ in range(50):
                 client.send("{" + " " * 1_000_000)
-            client.recv(_DEADLINE_S)
-            client.recv(_DEADLINE_S)
+            client.recv(DEADLINE_S)
+            client.recv(DEADLINE_S)

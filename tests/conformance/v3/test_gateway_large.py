@@ -16,11 +16,11 @@ from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.server.v3.gateway.json_codec import write_message
 from etcdpy.server.v3.gateway.streaming import CHUNK_BYTES_MAX
 from tests.harness.blocking_client import BlockingClient
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, Member, wait_until
 
 pytest_plugins = ("tests.harness.plugin",)
 
-DEADLINE_S = 60.0
 VALUE = bytes(range(250)) * 4000
 LARGE = {"key": "bA==", "range_end": "bQ=="}  # from "l" to "m"
 ALL = {"key": "AA==", "range_end": "AA=="}

@@ -15,13 +15,13 @@ from urllib.parse import urlsplit
 
 import pytest
 
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, Member
 
 pytestmark = pytest.mark.etcd_since("3.5")
 
 KINDS = [Kind.ETCDPY, pytest.param(Kind.ETCD, marks=pytest.mark.live)]
 CALLS_MAX = 3
-DEADLINE_S = 20.0
 WATCH = b'{"create_request":{"key":"YQ=="}}'
 
 

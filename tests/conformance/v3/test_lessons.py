@@ -16,12 +16,13 @@ import pytest
 from etcdpy.pb import election_pb2, lock_pb2
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.conformance.v3.permission_matrix import ANONYMOUS, PASSWORD, Caller
-from tests.conformance.v3.player import DEADLINE_S, Player, messages_of, start
+from tests.conformance.v3.player import Player, messages_of, start
 from tests.conformance.v3.scenario_groups import FOUND
 from tests.harness.blocking_client import BlockingClient
 from tests.harness.boltfile import BoltFile
 from tests.harness.cluster import Cluster
 from tests.harness.compaction import FREQUENT_SNAPSHOTS, write_until_compacted
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.learners import add_learner, promote
 from tests.harness.link_proxy import Cut
 from tests.harness.ports import free_port
@@ -95,7 +96,7 @@ def test_a_waiter_stops_waiting_when_its_lease_ends(
 def test_passwords_and_permissions_from_a_snapshot_take_effect(tmp_path: Path) -> None:
     """The member keeps running, so it could wrongly use credentials that it has cached."""
     with Cluster(
-        Kind.ETCDPY, tmp_path, 3, *FREQUENT_SNAPSHOTS, "--bcrypt-cost=4", links=True
+        Kind.ETCDPY, tmp_path, 3, *FREQUENT_SNAPSHOTS, "--bcrypt-cost=4", links=True, steady=False
     ) as cluster:
         leader, (away, other) = start(cluster).leader(), cluster.followers()
         with Player(away.client_url) as player:
@@ -185,7 +186,7 @@ def test_nested_puts_fill_a_store_and_kubernetes_deletions_empty_it(tmp_path: Pa
 
 
 def test_leases_ignore_changes_of_the_wall_clock(tmp_path: Path) -> None:
-    with Cluster(Kind.ETCDPY, tmp_path, 1, clocks=True) as cluster:
+    with Cluster(Kind.ETCDPY, tmp_path, 1, clocks=True, steady=False) as cluster:
         member = start(cluster).leader()
         ask(member, "Lease/LeaseGrant", ID=1, TTL=600)
         for offset_s in (3600, -3600):

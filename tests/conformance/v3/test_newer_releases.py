@@ -18,9 +18,10 @@ import pytest
 from etcdpy.pb import election_pb2
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.conformance.v3.calls import ask, failure
-from tests.conformance.v3.player import DEADLINE_S, Player, serves, start
+from tests.conformance.v3.player import Player, serves, start
 from tests.harness.client import Connection
 from tests.harness.cluster import Cluster
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, Launcher, Member, wait_until
 from tests.harness.proxy import GrpcProxy
 

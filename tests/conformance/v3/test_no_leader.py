@@ -8,9 +8,9 @@ import pytest
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.conformance.v3.player import Player, start
 from tests.harness.cluster import Cluster
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, wait_until
 
-DEADLINE_S = 20.0
 #: Shorter timers, so that the member notices the lost leader and times out writes sooner.
 SHORT_TIMERS = ("--heartbeat-interval=50", "--election-timeout=500")
 REQUIRE_LEADER = (("hasleader", "true"),)

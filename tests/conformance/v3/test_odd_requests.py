@@ -13,8 +13,9 @@ from etcdpy.base.go.grpc_codes import Code
 from etcdpy.pb.wire import length_delimited, varint
 from etcdpy.server.v3.gateway.paths import METHODS
 from tests.conformance.v3.gateway_client import ask
-from tests.conformance.v3.player import DEADLINE_S, Player
+from tests.conformance.v3.player import Player
 from tests.harness.blocking_client import BlockingClient
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, Member
 
 DEPTH = 1000

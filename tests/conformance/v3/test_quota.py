@@ -9,6 +9,7 @@ from tests.conformance.v3.backups import keys_of
 from tests.conformance.v3.permission_matrix import ANONYMOUS, Caller
 from tests.conformance.v3.player import Player
 from tests.harness.cluster import Cluster
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, wait_until
 
 LARGE = {"key": "large", "value": "v" * 100_000}
@@ -28,7 +29,9 @@ def test_the_smallest_quota_raises_the_alarm(kind: Kind, tmp_path: Path) -> None
         cluster.start()
         with Player(roomy.client_url) as player:
             caller = Caller(player)
-            wait_until(lambda: caller.end("KV/Put", LARGE, ANONYMOUS) == NO_SPACE, 30, "the alarm")
+            wait_until(
+                lambda: caller.end("KV/Put", LARGE, ANONYMOUS) == NO_SPACE, DEADLINE_S, "the alarm"
+            )
             assert alarms(caller) == [(small.id, rpc.NOSPACE)]
             small.wait_for_log("message exceeded backend quota; raising alarm")
             with Player(small.client_url) as other:

@@ -13,9 +13,10 @@ import pytest
 
 from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.pb.wire import length_delimited
-from tests.conformance.v3.backups import DEADLINE_S, ETCDCTL, KV, ctl, keys_of, put
+from tests.conformance.v3.backups import ETCDCTL, KV, ctl, keys_of, put
 from tests.conformance.v3.player import Player
 from tests.harness.boltfile import BoltFile
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.originals import find_original
 from tests.harness.process import Kind, Member
 

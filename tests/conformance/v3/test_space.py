@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.originals import find_original
 from tests.harness.process import Kind, Member
 
@@ -50,7 +51,7 @@ def test_the_guide_recovers_a_full_store(kind: Kind, tmp_path: Path) -> None:
             capture_output=True,
             text=True,
             check=True,
-            timeout=60,
+            timeout=DEADLINE_S,
         )
         assert "etcdserver: mvcc: database space exceeded" in result.stderr
         assert PRINTED.fullmatch(result.stdout.translate(ASCII_BORDERS)), result.stdout

@@ -12,9 +12,10 @@ from typing import Any
 
 import pytest
 
-from tests.conformance.v3.player import DEADLINE_S, serves
+from tests.conformance.v3.player import serves
 from tests.conformance.v3.scenario_groups import SETTINGS, Setting, differing
 from tests.conformance.v3.tls_auth_players import Nameless, Root, credentials
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import AS_3_5, Kind, wait_until
 from tests.harness.secure import Files, SecureCluster, SecureMember
 

@@ -13,11 +13,11 @@ from google.protobuf.json_format import MessageToJson, ParseDict
 from websockets.sync.client import connect
 
 from etcdpy.pb import rpc_pb2 as rpc
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, Member
 from tests.harness.proxy import GrpcProxy
 from tests.server.v3.watch.streams import check_split
 
-DEADLINE_S = 60.0
 COUNT = 100
 Responses = Iterator[rpc.WatchResponse]
 

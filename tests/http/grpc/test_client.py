@@ -22,6 +22,7 @@ from etcdpy.server.member.route_tables import CLIENT_ROUTES
 from etcdpy.server.router import Router
 from tests.harness.blocking_client import BlockingClient
 from tests.harness.certificates import Authority
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import wait_until
 from tests.harness.virtual_time import run_virtual
 from tests.http.backend import TreeBackend
@@ -29,7 +30,6 @@ from tests.http.grpc.services import CHAT, ECHO, LARGE, Services
 from tests.http.grpc.services import LATE as LATE_PATH
 from tests.http.server import ServerThread
 
-DEADLINE_S = 10.0
 OK = Status(0)
 PINGS = KeepaliveParams(interval_s=0.02, ping_timeout_s=0.1)
 
@@ -207,7 +207,7 @@ def test_a_server_that_ignores_pings_is_disconnected() -> None:
             silent.bind(("127.0.0.1", 0))
             silent.listen()  # the kernel accepts connections, but nothing reads them
             client = Client(f"127.0.0.1:{silent.getsockname()[1]}", keepalive=PINGS)
-            async with asyncio.timeout(DEADLINE_S):
+            async with asyncio.timeout(10):  # less than a connection attempt may take
                 assert (await client.call(ECHO, b"x")).status.code == 14
             await client.close()
 

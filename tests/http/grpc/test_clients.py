@@ -19,13 +19,13 @@ from etcdpy.http.grpc.server import GrpcConfig
 from etcdpy.http.tls.contexts import ServerTls
 from etcdpy.http.tls.settings import TlsSettings
 from tests.harness.certificates import Authority, Pair
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.originals import find_original
 from tests.harness.process import wait_until
 from tests.harness.raw_http import connect
 from tests.http.grpc.services import CHAT, ECHO, LARGE, LATE, Services
 from tests.http.server import ServerThread
 
-DEADLINE_S = 10.0
 MB = 1_000_000
 WHO = "/test.Service/Who"
 HEALTH = "/grpc.health.v1.Health/"
@@ -257,6 +257,8 @@ def test_the_node_client(server: ServerThread) -> None:
         pytest.skip("npm install --global @grpc/grpc-js")
     words = ["node", str(Path(__file__).parent / "grpc_js.cjs"), f"127.0.0.1:{server.port}"]
     environment = os.environ | {"NODE_PATH": modules}
-    run = subprocess.run(words, capture_output=True, env=environment, timeout=30, check=True)
+    run = subprocess.run(
+        words, capture_output=True, env=environment, timeout=DEADLINE_S, check=True
+    )
     refused = [9, "no: 100 % ä"]
     assert json.loads(run.stdout) == [1_500_000, refused, 3_000_000, 300, ["a", "b"]]

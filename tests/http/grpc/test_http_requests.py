@@ -28,7 +28,8 @@ from etcdpy.http.overload.limit_tracking import Limit, Limits
 from etcdpy.http.tls.contexts import ServerTls
 from etcdpy.http.tls.settings import TlsSettings
 from etcdpy.server.router import Router
-from tests.harness.http2 import DEADLINE_S, FORM, Http2Client, Reply
+from tests.harness.deadlines import DEADLINE_S
+from tests.harness.http2 import FORM, Http2Client, Reply
 from tests.harness.process import wait_until
 from tests.harness.secure import Files
 from tests.http.server import ServerThread

@@ -14,7 +14,7 @@ from etcdpy.http.sockets.write_batch import BUFFERED_BYTES_MAX
 from etcdpy.server.v2.listing_body import INLINE_LISTING_NODES_MAX
 from etcdpy.server.v2.plans import KeysRenderer
 from etcdpy.tree.command import Command, CommandKind
-from tests.harness.loop_thread import DEADLINE_S
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import wait_until
 from tests.harness.raw_http import (
     FORM_HEAD,

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.harness.loop_thread import DEADLINE_S
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, Member
 from tests.harness.raw_http import exchange, small_buffer
 from tests.server.proxy.v2.serving import ProxyThread, ScriptedMember, read_head

@@ -8,7 +8,7 @@ from contextlib import contextmanager
 
 from etcdpy.http.overload.limit_tracking import Limit, LimitCounts, Limits
 from etcdpy.http.overload.send_timeout import SendTimeout
-from tests.harness.loop_thread import DEADLINE_S
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.raw_http import connect, put, read_all, read_response, request
 from tests.harness.virtual_time import run_virtual
 from tests.http.server import ServerThread

@@ -9,6 +9,7 @@ import pytest
 
 from etcdpy.http.grpc.call_stalls import CLIENT_STALL, find_call_stall
 from etcdpy.http.overload.stalls import count_unsent
+from tests.harness.deadlines import DEADLINE_S
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="the buffers are tuned for Linux")
@@ -30,7 +31,7 @@ def test_reading_shows_before_the_transport_can_write_again() -> None:
 
     with socket.create_server(("127.0.0.1", 0)) as listener, socket.socket() as client:
         client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
-        client.settimeout(30)
+        client.settimeout(DEADLINE_S)
         client.connect(listener.getsockname())
         asyncio.run(main(listener, client))
 

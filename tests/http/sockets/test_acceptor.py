@@ -9,8 +9,7 @@ import pytest
 import uvloop
 
 from etcdpy.http.sockets.acceptor import Acceptor, Listener
-
-DEADLINE_S = 10.0
+from tests.harness.deadlines import DEADLINE_S
 
 
 class Greeter(asyncio.Protocol):

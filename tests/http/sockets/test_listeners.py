@@ -14,6 +14,7 @@ from etcdpy.http.sockets.listeners import (
     open_listeners,
     rejecting_connections,
 )
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.ports import free_port
 
 
@@ -24,7 +25,7 @@ def test_one_socket_for_each_distinct_address() -> None:
     try:
         assert len(listeners) == 2
         assert listening_address(listeners[0]) == f"127.0.0.1:{port}"
-        with socket.create_connection(("127.0.0.1", port), timeout=5):
+        with socket.create_connection(("127.0.0.1", port), timeout=DEADLINE_S):
             pass
     finally:
         close_listeners(listeners)
@@ -93,7 +94,7 @@ def test_a_wildcard_means_all_interfaces_of_both_families(host: str) -> None:
         port = listener.socket.getsockname()[1]
         addresses = ["127.0.0.1", "::1"] if socket.has_dualstack_ipv6() else ["127.0.0.1"]
         for address in addresses:
-            with socket.create_connection((address, port), timeout=5):
+            with socket.create_connection((address, port), timeout=DEADLINE_S):
                 pass
     finally:
         close_listeners([listener])
@@ -186,7 +187,7 @@ def test_clients_are_disconnected_at_once_before_the_start_and_served_after_it()
     async def read_first_byte(port: int) -> bytes:
         reader, writer = await asyncio.open_connection("127.0.0.1", port)
         try:
-            async with asyncio.timeout(10):
+            async with asyncio.timeout(DEADLINE_S):
                 return await reader.read(1)
         finally:
             writer.close()
@@ -215,6 +216,6 @@ def test_wildcards_share_a_socket_and_every_spelling_serves_ipv4(
     urls = [f"http://{host}:{port}" for host in hosts.split()]
     (listener,) = open_listeners(urls, is_shared=is_shared)
     try:
-        socket.create_connection(("127.0.0.1", port), timeout=5).close()
+        socket.create_connection(("127.0.0.1", port), timeout=DEADLINE_S).close()
     finally:
         listener.close()

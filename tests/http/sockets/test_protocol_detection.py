@@ -13,7 +13,7 @@ from etcdpy.http.http2.frames import PREFACE
 from etcdpy.http.overload.limit_tracking import Limit, Limits
 from etcdpy.http.sockets.acceptor import CLEARTEXT
 from etcdpy.http.sockets.protocol_detection import ProtocolDetector
-from tests.harness.loop_thread import DEADLINE_S
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import wait_until
 from tests.harness.raw_http import connect, exchange, put, read_all, read_response, request
 from tests.http.grpc.client import Client, Port

@@ -1,9 +1,8 @@
 """Checks whether a TLS listener serves a client."""
 
 from tests.harness.client import Connection
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.secure import UNANSWERED
-
-DEADLINE_S = 30.0
 
 
 def is_served(url, context):

@@ -12,9 +12,9 @@ import pytest
 from etcdpy.http.tls.contexts import ServerTls
 from etcdpy.http.tls.settings import TlsSettings
 from tests.harness.certificates import SERVER_AUTH, Authority, Pair, client_context
+from tests.harness.deadlines import DEADLINE_S
 from tests.http.server import ServerThread
 
-DEADLINE_S = 10.0
 OLD, NEW = ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3
 
 

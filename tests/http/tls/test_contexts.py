@@ -21,10 +21,10 @@ from etcdpy.http.tls.settings import TlsError, TlsSettings
 from etcdpy.server.member.route_tables import PEER_ROUTES
 from tests.harness.certificates import CLIENT_AUTH, SERVER_AUTH, Authority, Pair, client_context
 from tests.harness.client import Connection, NotSentError
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import wait_until
 from tests.http.server import ServerThread
 
-DEADLINE_S = 10.0
 REFUSED = (NotSentError, OSError, http.client.HTTPException)
 
 

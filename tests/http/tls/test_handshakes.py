@@ -16,14 +16,13 @@ from etcdpy.http.sockets.handshakes import HANDSHAKES_PER_ITERATION_MAX
 from etcdpy.http.tls.contexts import ServerTls
 from etcdpy.http.tls.settings import TlsSettings
 from tests.harness.certificates import client_context
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.ports import free_port
 from tests.harness.process import Kind, wait_until
 from tests.harness.raw_http import read_all, request
 from tests.harness.secure import Files, SecureMember
 from tests.http.server import ServerThread
 from tests.http.tls.probe import is_served
-
-DEADLINE_S = 30.0
 
 
 @pytest.fixture

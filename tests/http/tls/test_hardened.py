@@ -6,6 +6,7 @@ import subprocess
 import pytest
 
 from etcdpy.http.tls.libssl import find_libssl
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind
 from tests.harness.seccomp import filtered, service_calls
 from tests.harness.secure import Files, SecureCluster, SecureMember
@@ -18,7 +19,7 @@ def hardened(command):
 @pytest.mark.skipif(find_libssl() is None, reason="this Python hides its OpenSSL library")
 def test_a_cluster_with_mutual_tls_runs_without_writable_executable_memory(tmp_path, monkeypatch):
     try:
-        subprocess.run(hardened(["true"]), check=True, capture_output=True, timeout=60)
+        subprocess.run(hardened(["true"]), check=True, capture_output=True, timeout=DEADLINE_S)
     except (OSError, ValueError, subprocess.CalledProcessError):
         pytest.skip("system calls cannot be filtered here")
     arguments = SecureMember.arguments

@@ -26,6 +26,7 @@ from etcdpy.http.tls.settings import TlsSettings
 from etcdpy.http.tls.x509 import KeyUsage, parse_certificate
 from tests.harness import commands
 from tests.harness.certificates import CLIENT_AUTH, SERVER_AUTH, Pair
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.originals import find_original
 from tests.harness.process import ROOT, Kind, tied_to_parent, wait_until
 from tests.harness.secure import SecureCluster, SecureMember
@@ -33,7 +34,7 @@ from tests.harness.secure_grpc_proxy import SecureProxy
 from tests.http.server import ServerThread
 from tests.http.tls import kinds
 from tests.http.tls.kinds import CA, Case, issue, leaf
-from tests.http.tls.probe import DEADLINE_S, is_served
+from tests.http.tls.probe import is_served
 
 VERSIONS = [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3]
 RECIPE = "the recipe of Kubernetes"

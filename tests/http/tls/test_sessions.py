@@ -14,9 +14,9 @@ from etcdpy.http.tls import verifier
 from etcdpy.http.tls.contexts import ServerTls
 from etcdpy.http.tls.settings import TlsSettings
 from tests.harness.certificates import Authority, Pair, client_context
+from tests.harness.deadlines import DEADLINE_S
 from tests.http.server import ServerThread
 
-DEADLINE_S = 10.0
 DAY_S = 86_400.0
 
 

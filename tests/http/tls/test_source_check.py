@@ -11,6 +11,7 @@ import dns.reversename
 import pytest
 
 from tests.harness.certificates import client_context
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.dns import NameServer
 from tests.harness.process import Kind
 from tests.harness.secure import UNANSWERED, Files, SecureMember
@@ -36,7 +37,11 @@ class Peer(SecureMember):
         pair = self.files.authority.issue("peer", "peer", ips=(), dns=hosts)
         context = client_context(self.files.authority, pair)
         connection = http.client.HTTPSConnection(
-            "127.0.0.1", self.peer_port, timeout=30, source_address=(source, 0), context=context
+            "127.0.0.1",
+            self.peer_port,
+            timeout=DEADLINE_S,
+            source_address=(source, 0),
+            context=context,
         )
         with closing(connection):
             try:

@@ -9,6 +9,7 @@ from yarl import URL
 
 import etcdpy
 from etcdpy.server.discovery.v2_registry import open_registry
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import ROOT, tied_to_parent
 from tests.http.tls import kinds
 from tests.http.tls.kinds import CA, Case, issue, key_usage, leaf
@@ -40,13 +41,13 @@ def served(request, tmp_path_factory):
 
 
 def with_client(url, **options):
-    with etcdpy.Client(url, timeout=60, **options) as client:
+    with etcdpy.Client(url, timeout=DEADLINE_S, **options) as client:
         client.get("a")
 
 
 def with_async_client(url):
     async def main():
-        async with etcdpy.AsyncClient(url, timeout=60) as client:
+        async with etcdpy.AsyncClient(url, timeout=DEADLINE_S) as client:
             await client.get("a")
 
     asyncio.run(main())

@@ -17,11 +17,10 @@ from etcdpy.http.sockets.acceptor import Acceptor, Listener
 from etcdpy.http.tls import transport
 from etcdpy.http.tls.contexts import ServerTls
 from etcdpy.http.tls.settings import TlsSettings
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import wait_until
 from tests.harness.secure import Files
 from tests.http.server import listen
-
-DEADLINE_S = 10.0
 
 
 class Echo(asyncio.Protocol):

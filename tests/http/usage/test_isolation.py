@@ -9,6 +9,7 @@ import pytest
 
 from etcdpy import Server
 from etcdpy.server.v2.audit import keys
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import wait_until
 from tests.server.audit.audited import Audited, basic, read_lines
 
@@ -37,12 +38,14 @@ def test_the_report_checks_v2_passwords_only_within_the_rate_limit(tmp_path: Pat
 
         def get_report(authorization: str) -> int:
             headers = {"X-Etcdpy-Console": "1", "X-Etcdpy-V2-Authorization": authorization}
-            with closing(HTTPConnection(urlsplit(url).netloc, timeout=30)) as connection:
+            with closing(HTTPConnection(urlsplit(url).netloc, timeout=DEADLINE_S)) as connection:
                 connection.request("GET", "/ui/api/report", headers=headers)
                 return connection.getresponse().status
 
         assert get_report(root) == 200
-        wait_until(lambda: get_report(basic("root", "wrong")) == 429, 10, "the limit applies")
+        wait_until(
+            lambda: get_report(basic("root", "wrong")) == 429, DEADLINE_S, "the limit applies"
+        )
         assert [get_report(header) for header in (root, "") * 4] == [200] * 8
 
 
@@ -54,5 +57,7 @@ def test_routes_outside_v2_check_passwords_only_within_the_rate_limit(
     with Server(bcrypt_cost=4, **settings) as server:
         audited, wrong = Audited(server.client_url, tmp_path), basic("root", "wrong")
         audited.enable_v2_auth()
-        wait_until(lambda: audited.send(method, path, None, wrong)[0] == 429, 10, "a rejection")
+        wait_until(
+            lambda: audited.send(method, path, None, wrong)[0] == 429, DEADLINE_S, "a rejection"
+        )
         assert audited.send("GET", "/version")[0] == 200

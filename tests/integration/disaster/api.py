@@ -11,6 +11,7 @@ from etcdpy.pb import rpc_pb2 as rpc
 from tests.harness.blocking_client import BlockingClient
 from tests.harness.client import Connection, HttpResponse
 from tests.harness.cluster import UNANSWERED
+from tests.harness.deadlines import DEADLINE_S
 from tests.integration.disaster.history import Keys, Objects, Version
 
 EVERY_KEY = {"key": b"\0", "range_end": b"\0"}
@@ -26,7 +27,7 @@ class RequestError(Exception):
 class Api:
     """A client of both APIs that moves to a random member after each failure."""
 
-    def __init__(self, urls: Sequence[str], deadline_s: float = 30.0) -> None:
+    def __init__(self, urls: Sequence[str], deadline_s: float = DEADLINE_S) -> None:
         self._urls = urls
         self._deadline_s = deadline_s
         self._choose()

@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.harness.cluster import Cluster
+from tests.harness.deadlines import scaled
 from tests.harness.process import Kind, wait_until
 from tests.harness.seaweedfs import SeaweedFS
 from tests.harness.shipping import CHECKPOINT_LOG_BYTES, wait_until_shipped
@@ -25,7 +26,7 @@ from tests.integration.v2_record import Record
 
 WRITER_COUNT = 3
 TAIL_COUNT = 10
-DEADLINE_S = 90.0
+DEADLINE_S = scaled(90)
 TRANSFER = "leader transfer"
 FAULTS = (
     TRANSFER,
@@ -65,7 +66,9 @@ class Campaign:
             f"--experimental-snapshot-catchup-entries={TAIL_COUNT}",
             "--bcrypt-cost=4",
         )
-        self.cluster = Cluster(Kind.ETCDPY, directory, 3, *options, *flags, links=True, seed=label)
+        self.cluster = Cluster(
+            Kind.ETCDPY, directory, 3, *options, *flags, links=True, seed=label, steady=False
+        )
         file_bytes, log_bytes = (self._random.choice([256 << 10, 1 << 20]) for _ in range(2))
         for member in self.cluster.members:
             set_file_bytes(member, file_bytes)

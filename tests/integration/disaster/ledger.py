@@ -13,11 +13,12 @@ from typing import TypeVar
 from google.protobuf.message import Message
 
 from etcdpy.pb import rpc_pb2 as rpc
+from tests.harness.deadlines import scaled
 from tests.integration.disaster.api import V2_DIRECTORY, RequestError, describe_node
 from tests.integration.disaster.clients import PAUSE_S, Client
 from tests.integration.disaster.history import History, Objects, Step
 
-SETTLE_DEADLINE_S = 120.0
+SETTLE_DEADLINE_S = scaled(120)
 LONG_TTL_S = 1_000_000
 #: Per kind. Beyond this number, objects are changed or deleted instead of created.
 OBJECT_COUNT = 12

@@ -15,6 +15,7 @@ import pytest
 
 from etcdpy.server.backup.objects import CHECKPOINTS, CHUNKS, LOG
 from etcdpy.server.backup.opening import open_target
+from tests.harness.deadlines import scaled
 from tests.harness.seaweedfs import SeaweedFS
 from tests.harness.shipping import key_flag
 from tests.harness.soak import SOAK_S, draw_seed, reporting_seed
@@ -24,7 +25,7 @@ from tests.integration.disaster.restores import MISSING_S_MAX, Restores, draw_re
 #: How long one round injects faults after its S3 outages, unless ETCDPY_SOAK_S is shorter.
 FAULTS_S = 120.0
 #: The longest that one round may take after the time is up.
-ROUND_DEADLINE_S = 1800
+ROUND_DEADLINE_S = scaled(1800)
 REVISION_COUNT, TIME_COUNT = 20, 4
 
 

@@ -17,12 +17,13 @@ from etcdpy.server.backup.target import BackupError
 from etcdpy.server.restore.continuous.restoring import RestoreGoal, rehearse
 from tests.harness.clock import write_offset
 from tests.harness.cluster import Cluster
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.metrics import metrics
 from tests.harness.process import Kind, wait_until
 from tests.harness.shipping import key_flag, wait_until_shipped
 from tests.harness.soak import SOAK_S, draw_seed, reporting_seed
 from tests.integration.disaster.alerts import Scrape, firing
-from tests.server.backup.shipping.helpers import DEADLINE_S, Backup, put, served, tune
+from tests.server.backup.shipping.helpers import Backup, put, served, tune
 from tests.server.restore.continuous.backups import damage
 
 FAULTS = ("flipped", "truncated", "removed", "hidden", "wiped", "clock", "leader")

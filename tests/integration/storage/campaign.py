@@ -117,7 +117,9 @@ def run_round(directory: Path, plan: Plan) -> Tally:
             name: stack.enter_context(open_or_skip(directory / name, DISK_BYTES))
             for name in ("m1", "m2", "m3")
         }
-        cluster = stack.enter_context(Cluster(Kind.ETCDPY, directory, len(disks), *plan.options))
+        cluster = stack.enter_context(
+            Cluster(Kind.ETCDPY, directory, len(disks), *plan.options, steady=False)
+        )
         for member in cluster.members:
             member.data_dir = disks[member.name].path / "data"
             set_file_bytes(member, plan.file_bytes)

@@ -7,11 +7,11 @@ from pathlib import Path
 import pytest
 
 import etcdpy
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.loop_disk import LoopDisk, open_or_skip
 from tests.harness.metrics import metrics
 from tests.harness.process import Member, wait_until
 
-DEADLINE_S = 30.0
 MIB = 1 << 20
 #: The member's waits, shortened. Each is still longer than the check that it depends on.
 QUICK = {

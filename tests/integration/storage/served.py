@@ -12,11 +12,12 @@ from etcdpy.pb import kv_pb2
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.harness.blocking_client import BlockingClient, BlockingStream
 from tests.harness.boltfile import BoltFile
+from tests.harness.deadlines import scaled
 from tests.harness.process import Member, ServerError
 from tests.robustness.statuses import UNKNOWN, is_retryable
 
 #: Generous, because these tests run beside other work and must not fail on time.
-DEADLINE_S = 180.0
+DEADLINE_S = scaled(180)
 PAGE_KEYS = 16
 DAMAGED = "is damaged on this member"
 

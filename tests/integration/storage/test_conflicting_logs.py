@@ -13,8 +13,10 @@ import pytest
 
 from etcdpy.store.wal.durable_end import END_NAME
 from tests.cli.salvage.checking import restore, salvage, salvage_in_a_process
-from tests.harness.cluster import CAMPAIGN_AT_ONCE, Cluster, ClusterMember
-from tests.harness.process import READY_DEADLINE_S, Kind, Member, run_to_end, wait_until
+from tests.harness.cluster import Cluster, ClusterMember
+from tests.harness.deadlines import DEADLINE_S
+from tests.harness.process import NO_LISTENING, Kind, Member, run_to_end, wait_until
+from tests.harness.timers import CAMPAIGN_AT_ONCE
 
 WITHDRAWN = "it has withdrawn because its log conflicts with the leader's"
 #: Both sides compact their logs, so that the conflict must be found in the snapshots' histories.
@@ -39,7 +41,7 @@ def keys_of(member: Member) -> set[str]:
 
 
 def restart_led_by(cluster: Cluster, leader: ClusterMember, follower: ClusterMember) -> None:
-    leader.constants, follower.constants = dict(CAMPAIGN_AT_ONCE), {}
+    leader.shortcuts, follower.shortcuts = NO_LISTENING | CAMPAIGN_AT_ONCE, dict(NO_LISTENING)
     cluster.restart([leader, follower])
 
 
@@ -52,7 +54,7 @@ def stored_files(member: Member) -> dict[Path, bytes]:
 def assert_withdrawn(member: ClusterMember) -> None:
     member.wait_for_log(WITHDRAWN)
     marker = member.data_dir / "member" / "withdrawn"
-    wait_until(marker.exists, READY_DEADLINE_S, "the quarantine is stored")
+    wait_until(marker.exists, DEADLINE_S, "the quarantine is stored")
     ready = member.request("GET", "/readyz")
     assert (ready.status, WITHDRAWN.encode() in ready.body) == (503, True)
     assert member.request("GET", "/livez").status == 200
@@ -60,7 +62,7 @@ def assert_withdrawn(member: ClusterMember) -> None:
     assert member.probe("/v2/keys/a0") is None
     # Without this record, a salvage cannot rule out that the log has lost its end.
     end_file = member.data_dir / "member" / "log" / END_NAME
-    wait_until(lambda: any(end_file.read_bytes()[24:40]), READY_DEADLINE_S, "the end is recorded")
+    wait_until(lambda: any(end_file.read_bytes()[24:40]), DEADLINE_S, "the end is recorded")
 
 
 def lose_writes(cluster: Cluster, forgotten_count: int) -> int:
@@ -88,7 +90,7 @@ def lose_writes(cluster: Cluster, forgotten_count: int) -> int:
     restart_led_by(cluster, c, b)
     term = put(c, AFTER_ROLLBACK)
     assert lost_term == term - 1 + forgotten_count
-    a.constants = {}
+    a.shortcuts = dict(NO_LISTENING)
     return term
 
 
@@ -143,7 +145,7 @@ def test_a_conflicting_member_with_a_higher_term_does_not_win(tmp_path: Path) ->
         cluster.start()
         a, b, _ = cluster.members
         lose_writes(cluster, 2)
-        a.constants = dict(CAMPAIGN_AT_ONCE)
+        a.shortcuts |= CAMPAIGN_AT_ONCE
         a.launch()
         assert_withdrawn(a)
         assert keys_of(b) == {*SHARED, *AFTER_ROLLBACK}

@@ -4,6 +4,7 @@ import socket
 from contextlib import ExitStack
 from pathlib import Path
 
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.metrics import metrics
 from tests.harness.ports import free_port
 from tests.harness.process import Kind, Limits, Member, wait_until
@@ -24,6 +25,8 @@ def test_idle_metrics_and_peer_connections_do_not_stop_snapshots(tmp_path: Path)
             assert client.request("PUT", f"/v2/keys/{number}", {"value": ""}).status == 201
         member.wait_for_log("saved snapshot at index")
         reached = ("etcdpy_limit_reached_total", "peer-connections-max")
-        wait_until(lambda: metrics(member.client_url)[reached] >= 2, 30, "both limits are reached")
+        wait_until(
+            lambda: metrics(member.client_url)[reached] >= 2, DEADLINE_S, "both limits are reached"
+        )
         idle.close()
         assert metrics(f"http://127.0.0.1:{metrics_port}")

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.harness.deadlines import scaled
 from tests.harness.process import ServerError
 from tests.harness.soak import SOAK_S, draw_seed, reporting_seed
 from tests.integration.campaign import FAST, RoundFailedError
@@ -27,7 +28,7 @@ from tests.integration.storage.nemesis import Fault, Scope
 
 STRIKE_COUNT = 12  # in one round of the campaign
 #: The longest that one round may take after the time is up.
-ROUND_DEADLINE_S = 1200
+ROUND_DEADLINE_S = scaled(1200)
 SHORT_FAULTS = [
     (Fault.FULL_DISK, Scope.ONE),
     (Fault.STALL, Scope.MAJORITY),

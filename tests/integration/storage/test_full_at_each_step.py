@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 
 from tests.harness.cluster import Cluster
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, Member, wait_until
 from tests.integration.storage.filler import Filler
 from tests.integration.storage.full_disks import (
-    DEADLINE_S,
     MIB,
     assert_writes_resume,
     await_full,

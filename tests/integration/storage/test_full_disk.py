@@ -12,11 +12,11 @@ import pytest
 
 import etcdpy
 from tests.harness.cluster import Cluster
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.loop_disk import LoopDisk, open_or_skip
 from tests.harness.process import Kind, Member, wait_until
 from tests.integration.storage.filler import Filler
 from tests.integration.storage.full_disks import (
-    DEADLINE_S,
     MIB,
     assert_writes_resume,
     assert_writes_stop,

@@ -8,6 +8,7 @@ from contextlib import closing
 from pathlib import Path
 from typing import Any
 
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import wait_until
 
 #: Used for every value and password. It must never appear in the file.
@@ -51,7 +52,7 @@ class Audited:
         is_form = isinstance(body, str)
         kind = "application/x-www-form-urlencoded" if is_form else "application/json"
         headers = {"Content-Type": kind} | ({"Authorization": auth} if auth else {})
-        connection = http.client.HTTPConnection(self.address, timeout=30)
+        connection = http.client.HTTPConnection(self.address, timeout=DEADLINE_S)
         try:
             data = body if is_form or body is None else json.dumps(body)
             connection.request(method, target, data, headers)
@@ -66,7 +67,7 @@ class Audited:
 
     def metric(self, start: str) -> float:
         """Return the sum of the series whose lines begin with `start`."""
-        with closing(http.client.HTTPConnection(self.address, timeout=30)) as connection:
+        with closing(http.client.HTTPConnection(self.address, timeout=DEADLINE_S)) as connection:
             connection.request("GET", "/metrics")
             lines = connection.getresponse().read().decode().splitlines()
         return sum(float(line.split()[-1]) for line in lines if line.startswith(start))
@@ -78,7 +79,9 @@ class Audited:
         return basic("root")
 
     def wait_for(self, text: str) -> None:
-        wait_until(lambda: f'"{text}"'.encode() in self.path.read_bytes(), 30, "the audit line")
+        wait_until(
+            lambda: f'"{text}"'.encode() in self.path.read_bytes(), DEADLINE_S, "the audit line"
+        )
 
     def take(self) -> list[Line]:
         """Return the lines since the last call. A rejected request marks their end."""

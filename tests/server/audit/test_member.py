@@ -15,6 +15,7 @@ from etcdpy.exceptions import ConfigError
 from etcdpy.pb.requests import DeleteRangeRequest
 from etcdpy.testing import Etcd, EtcdCluster
 from tests.harness.blocking_client import BlockingClient
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Launcher, wait_until
 from tests.server.audit.audited import SECRET, Audited, b64, basic, brief, read_lines
 from tests.server.monitoring.report import reports
@@ -174,7 +175,7 @@ def test_a_wrong_v2_password_for_the_report_is_recorded(tmp_path: Path) -> None:
         for name, password in (("root", SECRET), ("root", "wrong"), (SECRET, SECRET)):
             reports.fetch(url, v2_user=(name.encode(), password.encode()))
             headers = {"X-Etcdpy-Console": "1", "X-Etcdpy-V2-Authorization": basic(name, password)}
-            with closing(HTTPConnection(audited.address, timeout=30)) as connection:
+            with closing(HTTPConnection(audited.address, timeout=DEADLINE_S)) as connection:
                 connection.request("GET", "/ui/api/report", headers=headers)
                 assert connection.getresponse().status == 200
         reports.fetch(url)
@@ -190,7 +191,7 @@ def test_a_rejected_console_request_is_recorded_with_its_whole_path(tmp_path: Pa
         audited = Audited(server.client_url, tmp_path / "audit.log")
         # The console's guard rejects the first request, and the report's route the second.
         for headers, status in (({}, 403), ({"X-Etcdpy-Console": "1"}, 400)):
-            with closing(HTTPConnection(audited.address, timeout=30)) as connection:
+            with closing(HTTPConnection(audited.address, timeout=DEADLINE_S)) as connection:
                 connection.request("GET", "/ui/api/report?history=301", headers=headers)
                 assert connection.getresponse().status == status
         assert [line["path"] for line in audited.take()] == ["/ui/api/report"] * 2
@@ -244,8 +245,10 @@ def test_rejections_by_quota_and_rate_limit_are_recorded(tmp_path: Path) -> None
         audited.v3("kv/put", key=b64("k"), value=b64(SECRET * 1000))
         for name in "ab":
             audited.send("PUT", f"/v2/keys/{name}", f"value={SECRET}")
-        wait_until(lambda: audited.send("GET", "/v2/keys/a")[0] == 429, 30, "the v2 limit")
-        wait_until(lambda: "code" in audited.v3("kv/range", key=b64("k")), 30, "the v3 limit")
+        wait_until(lambda: audited.send("GET", "/v2/keys/a")[0] == 429, DEADLINE_S, "the v2 limit")
+        wait_until(
+            lambda: "code" in audited.v3("kv/range", key=b64("k")), DEADLINE_S, "the v3 limit"
+        )
     found = {(one["operation"], one.get("reason")) for one in read_lines(tmp_path / "log")}
     assert found >= {("Put", "quota"), ("AutoAlarm", None), ("Set", "quota")}
     assert found >= {("Get", "rate_limited"), ("Range", "rate_limited")}
@@ -274,7 +277,7 @@ def test_a_write_whose_client_has_left_is_recorded_with_its_outcome_or_as_unknow
                         v3.wait(timeout_s=0)  # sends what is queued
                         return audited.metric(metric) == value
 
-                    wait_until(is_reached, 30, metric)
+                    wait_until(is_reached, DEADLINE_S, metric)
 
                 wait_for(PENDING, 2)
                 canceled = audited.metric(CANCELED)
@@ -284,7 +287,7 @@ def test_a_write_whose_client_has_left_is_recorded_with_its_outcome_or_as_unknow
         write_without_quorum("k")
         for follower in followers:
             cluster.resume(follower)
-        wait_until(lambda: len(read_lines(path)) == 3, 30, "both writes")
+        wait_until(lambda: len(read_lines(path)) == 3, DEADLINE_S, "both writes")
         write_without_quorum("lost")
         cluster.kill(leader)
     lines = {(one["operation"], one["keys"][0]["key"]): brief(one) for one in read_lines(path)}

@@ -18,6 +18,7 @@ from etcdpy.server.audit.file import AuditFile, open_private
 from etcdpy.server.audit.log import BURST_S, QUEUE_BYTES_MAX, AuditLog
 from etcdpy.server.member.audit_log import open_file
 from etcdpy.server.settings.config import Config
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import wait_until
 from tests.server.audit.audited import read_lines
 
@@ -70,7 +71,7 @@ def hanging(path: Path, disk: threading.Event) -> AuditFile:
 
 def write(file: AuditFile, *numbers: int) -> None:
     file.put(b"".join(b'{"n":%d}\n' % number for number in numbers))
-    wait_until(lambda: file.written_bytes == file.queued_bytes, 30, "the writer")
+    wait_until(lambda: file.written_bytes == file.queued_bytes, DEADLINE_S, "the writer")
 
 
 def numbers_in(*paths: Path) -> list[int]:
@@ -149,7 +150,7 @@ def test_a_full_disk_leaves_no_partial_line_and_loses_nothing_once_it_has_room(
     monkeypatch.setattr(file_module, "RETRY_INTERVAL_S", 0.005)
     file = AuditFile(str(path), handle, lambda _size: None)
     file.put(b'{"n":1}\n{"n":2}\n')
-    wait_until(lambda: file.error_count > 1, 30, "a retry")
+    wait_until(lambda: file.error_count > 1, DEADLINE_S, "a retry")
     room[0] = 1000
     write(file, 3)
     file.close(30)
@@ -164,7 +165,9 @@ def test_rotation_keeps_the_newest_files_and_all_are_private(path: Path) -> None
         write(file, number)
         threading.Event().wait(0.002)  # rotated files are named after the millisecond
     file.close(30)
-    wait_until(lambda: len(list(path.parent.iterdir())) == 3, 30, "the removal of old files")
+    wait_until(
+        lambda: len(list(path.parent.iterdir())) == 3, DEADLINE_S, "the removal of old files"
+    )
     files = sorted(path.parent.iterdir())
     assert numbers_in(*files) == [2, 3, 4]
     assert {stat.S_IMODE(one.stat().st_mode) for one in files} == {0o600}

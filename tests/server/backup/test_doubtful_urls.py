@@ -7,7 +7,8 @@ import pytest
 
 from etcdpy import Client, Server
 from etcdpy.exceptions import ConfigError
-from tests.harness.healing import DEADLINE_S, KEYS, HealingCluster, keys_of, wait_for_reason, wipe
+from tests.harness.deadlines import DEADLINE_S
+from tests.harness.healing import KEYS, HealingCluster, keys_of, wait_for_reason, wipe
 from tests.harness.process import Kind, run_to_end, wait_until
 from tests.server.restore.continuous.backups import usual_source
 

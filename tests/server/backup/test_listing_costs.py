@@ -12,6 +12,7 @@ from etcdpy.server.backup.archive import Archive
 from etcdpy.server.backup.s3 import S3Target
 from etcdpy.server.restore.continuous import listing
 from etcdpy.server.restore.continuous.verification import verify_backup
+from tests.harness.deadlines import DEADLINE_S
 from tests.server.backup.scripted_s3 import (
     COMPLETE,
     MODIFIED,
@@ -20,7 +21,6 @@ from tests.server.backup.scripted_s3 import (
     serving,
     truncated,
 )
-from tests.server.backup.shipping.helpers import DEADLINE_S
 from tests.server.restore.continuous.backups import FIRST, Source, at_index, damage, restored_index
 
 PAGE_NAMES = 4

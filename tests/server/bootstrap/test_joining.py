@@ -19,9 +19,9 @@ from etcdpy.server.bootstrap.joining import (
     is_bootstrapped,
 )
 from etcdpy.tree.stored_membership import Member
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.fake_peer import CLUSTER_ID, FakePeer, row
 
-DEADLINE_S = 20.0
 #: A port that no listener is ever assigned.
 DEAD_URL = "http://127.0.0.1:1"
 NOTHING_FOUND = (

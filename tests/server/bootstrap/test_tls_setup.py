@@ -16,9 +16,9 @@ from etcdpy.server.bootstrap.tls_setup import build_client_tls, build_peer_tls, 
 from etcdpy.server.settings.config import Config
 from tests.harness.certificates import Authority, Pair
 from tests.harness.client import Connection
+from tests.harness.deadlines import DEADLINE_S
 from tests.http.server import ServerThread
 
-DEADLINE_S = 10.0
 HTTPS = ("https://127.0.0.1:1",)
 HTTP = ("http://127.0.0.1:1",)
 

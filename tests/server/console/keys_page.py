@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import quote, urlencode
 
 from etcdpy.testing import Etcd
+from tests.harness.deadlines import DEADLINE_S
 
 if TYPE_CHECKING:
     from playwright.sync_api import Locator, Page
@@ -31,7 +32,7 @@ def http(
         request.add_header("Authorization", "Basic " + encode(":".join(user).encode()))
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
     try:
-        response = opener.open(request, timeout=30)
+        response = opener.open(request, timeout=DEADLINE_S)
     except urllib.error.HTTPError as error:
         response = error
     with response:

@@ -9,7 +9,8 @@ from email.message import Message
 from http.client import HTTPConnection, HTTPSConnection
 from typing import Any, NamedTuple
 
-DEADLINE_S = 60
+from tests.harness.deadlines import DEADLINE_S
+
 CONSOLE = {"X-Etcdpy-Console": "1"}
 
 

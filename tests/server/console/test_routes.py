@@ -14,8 +14,9 @@ import etcdpy
 from etcdpy.server.console.files import STATIC_DIRECTORY
 from etcdpy.testing import Etcd
 from etcdpy.testing.certificates import Authority
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.http2 import Http2Client
-from tests.server.console.requests import CONSOLE, DEADLINE_S, Reply, base64, basic, log_in, send
+from tests.server.console.requests import CONSOLE, Reply, base64, basic, log_in, send
 
 LISTED = "http://127.0.0.1:1"
 FOREIGN = {"Origin": "http://127.0.0.1:2"}

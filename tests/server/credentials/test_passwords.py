@@ -13,6 +13,7 @@ from etcdpy.base.error_texts import RAFT_INTERNAL
 from etcdpy.base.errors import EtcdError
 from etcdpy.server.credentials import passwords as auth_passwords
 from etcdpy.server.credentials.passwords import WAITING_MAX, Passwords, new_keyed_hasher
+from tests.harness.deadlines import DEADLINE_S
 
 # What a member of etcd 3.4.23 has stored for the password "pw".
 ETCD_HASH = "$2a$10$uV31uLh1ekRfGsn7d4JH/ew688nfDTXSWtyIFsGJWElPzLcJn9fN6"
@@ -87,7 +88,7 @@ class Counted:
             self.count += 1
             self.at_once += 1
             self.at_once_max = max(self.at_once_max, self.at_once)
-        assert self.gate.wait(20)
+        assert self.gate.wait(DEADLINE_S)
         with self._lock:
             self.at_once -= 1
         return secret == hashed.encode()

@@ -24,8 +24,8 @@ from etcdpy.server.discovery.v2_registry import (
     open_registry,
 )
 from tests.harness.certificates import Authority
+from tests.harness.deadlines import DEADLINE_S
 
-DEADLINE_S = 20.0
 NODE = b'{"node":{"key":"/a","value":"v","createdIndex":2,"modifiedIndex":3}}'
 
 

@@ -17,8 +17,8 @@ import psutil
 from etcdpy import Server
 from etcdpy.server.embedded.server import slot_of
 from etcdpy.server.member.member import Member
+from tests.harness.deadlines import DEADLINE_S, scaled
 
-DEADLINE_S = 30.0
 ROOT = Path(__file__).parents[3]
 
 
@@ -89,6 +89,6 @@ def run_python(code: str, **environment: str) -> "subprocess.CompletedProcess[st
         cwd=ROOT,
         capture_output=True,
         text=True,
-        timeout=100,
+        timeout=scaled(100),
         check=False,
     )

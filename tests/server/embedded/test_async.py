@@ -20,7 +20,8 @@ from etcdpy import Cluster, Server, ServerError
 from etcdpy.base.loops import running_loop
 from etcdpy.base.tasks import spawn
 from etcdpy.server.monitoring.disk import MeasuredFiles
-from tests.server.embedded.helpers import DEADLINE_S, on_loop
+from tests.harness.deadlines import DEADLINE_S
+from tests.server.embedded.helpers import on_loop
 
 Run = Callable[[Coroutine[Any, Any, None]], None]
 

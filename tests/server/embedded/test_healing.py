@@ -12,11 +12,11 @@ from etcdpy import Client, Cluster, ConfigError, Error, Server
 from etcdpy.server.embedded import control
 from etcdpy.server.healing import join_client, join_rules, planner
 from etcdpy.server.healing.join_protocol import UNTRUSTED
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.ports import free_port
 from tests.harness.process import wait_until
 from tests.harness.secure import Files
 
-DEADLINE_S = 60.0
 FAST = {"unsafe_no_fsync": True, "heartbeat_interval": 50, "election_timeout": 1000}
 
 

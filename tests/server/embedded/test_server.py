@@ -23,16 +23,8 @@ from etcdpy.server.embedded import control, life_cycle
 from etcdpy.server.monitoring.disk import MeasuredFiles
 from etcdpy.store.directory.datadir import DataDir
 from etcdpy.store.disk.files import OsFiles
-from tests.server.embedded.helpers import (
-    DEADLINE_S,
-    ROOT,
-    get,
-    member_of,
-    on_loop,
-    put,
-    request,
-    v3,
-)
+from tests.harness.deadlines import DEADLINE_S
+from tests.server.embedded.helpers import ROOT, get, member_of, on_loop, put, request, v3
 
 
 def test_a_default_server_serves_both_apis_and_syncs_its_writes() -> None:

@@ -27,9 +27,9 @@ from etcdpy.server.replica.replica import Replica, ReplicaCallbacks
 from etcdpy.server.settings.config import Config
 from etcdpy.store.directory.datadir import DataDir
 from etcdpy.store.snapshots.reader import SnapshotReader
+from tests.harness.deadlines import DEADLINE_S
 from tests.store.simulated_files import SimulatedFiles
 
-DEADLINE_S = 30.0
 DATA = "/data"
 VERSIONS = "/data/member/versions"
 

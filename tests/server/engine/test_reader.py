@@ -14,7 +14,8 @@ from etcdpy.mvcc.engine.version_file import versions_name
 from etcdpy.server.engine import reader as reader_module
 from etcdpy.server.engine.reader import THREADS_MAX, BackgroundReader
 from etcdpy.store.engine.directory import VersionDirectory
-from tests.server.engine.simulated_member import DEADLINE_S, Disk
+from tests.harness.deadlines import DEADLINE_S
+from tests.server.engine.simulated_member import Disk
 
 NAME = versions_name(1)
 VERSION = bytes(range(100))

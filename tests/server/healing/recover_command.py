@@ -6,7 +6,7 @@ from unittest.mock import patch
 
 from etcdpy.cli.common import command
 from etcdpy.cli.recover.command import COMMAND
-from tests.harness.healing import DEADLINE_S
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import wait_until
 
 #: A survivor needs a moment to notice that the others are gone.

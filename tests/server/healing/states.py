@@ -8,7 +8,8 @@ from etcdpy.store.disk.files import OsFiles
 from etcdpy.store.snapshots.directory import Snapshots
 from etcdpy.store.snapshots.reader import SnapshotReader
 from tests.harness.cluster import Cluster, ClusterMember
-from tests.harness.healing import DEADLINE_S, keys_of
+from tests.harness.deadlines import DEADLINE_S
+from tests.harness.healing import keys_of
 from tests.harness.process import wait_until
 
 #: A member that misses `KEYS` needs a snapshot, after which its log no longer starts at entry 1.

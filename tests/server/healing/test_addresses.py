@@ -6,8 +6,9 @@ import pytest
 
 from tests.harness.certificates import Authority
 from tests.harness.cluster import Cluster, ClusterMember
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.dns import NameServer
-from tests.harness.healing import DEADLINE_S, KEYS, HealingCluster, keys_of, wipe, write_keys
+from tests.harness.healing import KEYS, HealingCluster, keys_of, wipe, write_keys
 from tests.harness.metrics import metrics
 from tests.harness.ports import free_port
 from tests.harness.process import Kind, ServerError, wait_until
@@ -18,7 +19,7 @@ INTERVAL_MS = "etcdpy.server.healing.mover.INTERVAL_MS"
 
 @pytest.fixture
 def cluster(tmp_path):
-    with HealingCluster(tmp_path, 3) as cluster:
+    with HealingCluster(tmp_path, 3, steady=False) as cluster:
         for member in cluster.members:
             member.constants[INTERVAL_MS] = 50
         yield cluster
@@ -144,7 +145,7 @@ def test_a_url_that_does_not_lead_to_the_member_is_not_registered(cluster):
 @pytest.mark.soak
 def test_without_the_flag_members_reconnect_and_send_snapshots_but_register_nothing(tmp_path):
     options = ("--snapshot-count=5", "--experimental-snapshot-catchup-entries=5")
-    with Cluster(Kind.ETCDPY, tmp_path, 3, *options) as cluster:
+    with Cluster(Kind.ETCDPY, tmp_path, 3, *options, steady=False) as cluster:
         a, b, c = cluster.start().members
         before = registered(cluster)
         c.kill()
@@ -175,7 +176,7 @@ def test_without_the_flag_members_reconnect_and_send_snapshots_but_register_noth
 
 @pytest.mark.soak
 def test_recover_consults_a_survivor_whose_new_address_is_not_registered(tmp_path):
-    with HealingCluster(tmp_path, 4) as cluster:
+    with HealingCluster(tmp_path, 4, steady=False) as cluster:
         a, b, c, d = cluster.start().members
         c.kill()
         d.kill()
@@ -215,7 +216,7 @@ def test_members_find_each_other_through_one_dns_name_with_tls(tmp_path):
         f"--join=https://etcd.test:{port}",
         "--cluster-size=3",
     )
-    with NameServer(tmp_path) as names, Cluster(Kind.ETCDPY, tmp_path, 0) as cluster:
+    with NameServer(tmp_path) as names, Cluster(Kind.ETCDPY, tmp_path, 0, steady=False) as cluster:
         names.private("true")  # skips the test without the right to mount
         cluster.members = [Pod(Kind.ETCDPY, tmp_path / n, *options, name=n) for n in "abc"]
         for hosts, keys in ((first, KEYS[:5]), (second, KEYS[5:10]), (third, KEYS[10:])):

@@ -1,7 +1,8 @@
 """Backups rest only on members that are known to be right."""
 
 from tests.cli.etcdctl.in_process import run as etcdctl
-from tests.harness.healing import DEADLINE_S, KEYS, HealingCluster, keys_of, write_keys
+from tests.harness.deadlines import DEADLINE_S
+from tests.harness.healing import KEYS, HealingCluster, keys_of, write_keys
 from tests.harness.shipping import wait_until_shipped
 
 

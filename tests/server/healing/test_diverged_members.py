@@ -7,8 +7,9 @@ import pytest
 from etcdpy import Client
 from etcdpy.base.levels import LATEST
 from etcdpy.server.healing.change_checksums import WINDOW_ENTRIES
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.forged_log import forge_log_value
-from tests.harness.healing import DEADLINE_S, KEYS, HealingCluster, keys_of, write_keys
+from tests.harness.healing import KEYS, HealingCluster, keys_of, write_keys
 from tests.harness.metrics import metrics
 from tests.harness.process import ROOT, wait_until
 from tests.harness.releases import PREVIOUS, unpack_release
@@ -27,7 +28,7 @@ CHECKS = "etcdpy.server.healing.consistency."
 
 def make_cluster(path, *options, count=3):
     """Return a cluster that compares often, and that waits for a slow member's report."""
-    cluster = HealingCluster(path, count, *options)
+    cluster = HealingCluster(path, count, *options, steady=False)
     for member in cluster.members:
         member.constants |= {CHECKS + "INTERVAL_S": 0.1, CHECKS + "UNDECIDED_S": DEADLINE_S}
     return cluster
@@ -85,7 +86,9 @@ def report_divergence(cluster):
 def test_the_minority_is_only_reported_without_the_flag_and_rebuilt_with_it(tmp_path):
     with make_cluster(tmp_path, *FEW_ENTRIES) as cluster:
         a, _, c = report_divergence(cluster)
-        wait_until(lambda: is_logged(cluster, f"the state of member {c.id} differs"), 60, "a line")
+        wait_until(
+            lambda: is_logged(cluster, f"the state of member {c.id} differs"), DEADLINE_S, "a line"
+        )
         assert (v2_values(c)["/a"], alarms_of(a)) == ("<wrong>", [])
 
         # If `c` fell behind and received a snapshot, nothing would be left to rebuild.

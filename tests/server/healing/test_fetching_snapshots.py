@@ -20,15 +20,9 @@ from etcdpy.store.disk.files import OsFiles, UnsyncedFiles
 from etcdpy.store.markers.peer_records import read_records, write_records
 from etcdpy.store.repair.recovery import NoSnapshotError
 from tests.harness.client import Connection
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.forged_log import forge_log_value
-from tests.harness.healing import (
-    DEADLINE_S,
-    KEYS,
-    HealingCluster,
-    keys_of,
-    wait_for_reason,
-    write_keys,
-)
+from tests.harness.healing import KEYS, HealingCluster, keys_of, wait_for_reason, write_keys
 from tests.harness.metrics import metrics
 from tests.harness.process import wait_until
 from tests.server.healing.states import (

@@ -10,15 +10,8 @@ from etcdpy.server.restore.continuous.bump import BUMP_STEP
 from etcdpy.server.settings.config import Config
 from etcdpy.store.directory.datadir import DataDir
 from etcdpy.store.disk.files import OsFiles
-from tests.harness.healing import (
-    DEADLINE_S,
-    KEYS,
-    HealingCluster,
-    keys_of,
-    wait_for_reason,
-    wipe,
-    write_keys,
-)
+from tests.harness.deadlines import DEADLINE_S
+from tests.harness.healing import KEYS, HealingCluster, keys_of, wait_for_reason, wipe, write_keys
 from tests.harness.shipping import wait_until_shipped
 
 QUICK = {

@@ -11,9 +11,9 @@ from etcdpy import Client, Error, PermissionDeniedError
 from tests.cli.salvage.checking import Contents, salvage
 from tests.harness.certificates import Authority
 from tests.harness.cluster import ClusterMember
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.dns import NameServer
 from tests.harness.healing import (
-    DEADLINE_S,
     KEYS,
     NO_LINGER,
     QUICK,
@@ -163,7 +163,7 @@ def test_a_waiting_joiner_holds_the_lock_and_is_not_ready(tmp_path, monkeypatch)
 
 @pytest.mark.soak
 def test_a_running_member_that_is_evicted_still_obeys_signals(tmp_path):
-    with HealingCluster(tmp_path, 3, size=3) as cluster:
+    with HealingCluster(tmp_path, 3, size=3, steady=False) as cluster:
         a, b, c = cluster.members
         for member in cluster.members:
             member.constants[EVICT_AFTER_S] = 1
@@ -186,7 +186,7 @@ def test_a_running_member_that_is_evicted_still_obeys_signals(tmp_path):
 def test_a_conflicting_log_is_kept_even_after_an_eviction(tmp_path):
     """A and B acknowledge writes. B is rolled back, and forms a quorum with C."""
     only_on_a = ["/key/a1", "/key/a2"]
-    with HealingCluster(tmp_path, 3, size=3) as cluster:
+    with HealingCluster(tmp_path, 3, size=3, steady=False) as cluster:
         a, b, c = cluster.start().members
         make_leader(cluster, a)  # or a write would wait for an election, and time out
         assert keys_of(b) == keys_of(c) == KEYS

@@ -31,7 +31,8 @@ from etcdpy.server.settings.config import Config
 from etcdpy.server.settings.flags.healing import CLUSTER_SIZE_MAX
 from etcdpy.tree.stored_membership import Member
 from tests.harness.client import Connection
-from tests.harness.healing import DEADLINE_S, TIMERS
+from tests.harness.deadlines import DEADLINE_S
+from tests.harness.healing import TIMERS
 from tests.harness.process import Kind, wait_until
 from tests.harness.secure import UNANSWERED, Files, SecureMember
 

@@ -17,8 +17,8 @@ from etcdpy.cluster.peers.client import PeerClient
 from etcdpy.cluster.peers.snapshot_pull import INDEX_MIN, PULL_PATH
 from etcdpy.server.healing.join_client import Credentials, fetch_response
 from etcdpy.server.healing.join_protocol import PROOF, JoinRequest, JoinResponse, Verdict, prove
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.healing import (
-    DEADLINE_S,
     KEYS,
     HealingCluster,
     check_replaced,

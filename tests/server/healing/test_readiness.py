@@ -8,8 +8,8 @@ import pytest
 
 from etcdpy import Client
 from tests.harness.cluster import ClusterMember, request_json
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.healing import (
-    DEADLINE_S,
     KEYS,
     QUICK,
     HealingCluster,
@@ -52,7 +52,7 @@ def allow_promotions(cluster: HealingCluster, voters: list[ClusterMember]) -> No
 
 
 def test_a_member_under_repair_notifies_systemd_when_it_votes(tmp_path):
-    with HealingCluster(tmp_path, 3, size=3) as cluster:
+    with HealingCluster(tmp_path, 3, size=3, steady=False) as cluster:
         a, b, c = start_without_promotions(cluster)
         wipe(c)
         with supervising(c) as systemd:
@@ -69,7 +69,7 @@ def test_a_member_under_repair_notifies_systemd_when_it_votes(tmp_path):
 
 
 def test_a_member_under_repair_serves_clients(tmp_path):
-    with HealingCluster(tmp_path, 3, size=3) as cluster:
+    with HealingCluster(tmp_path, 3, size=3, steady=False) as cluster:
         a, b, c = start_without_promotions(cluster)
         wipe(c)
         c.launch()

@@ -19,8 +19,8 @@ from etcdpy.store.markers.recover_files import RecoverRequest, Step
 from tests.cli.etcdctl.in_process import run as etcdctl
 from tests.harness.certificates import Authority
 from tests.harness.cluster import Cluster, ClusterMember
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.healing import (
-    DEADLINE_S,
     KEYS,
     TIMERS,
     HealingCluster,
@@ -89,7 +89,7 @@ def wait_for_reply(member, request):
 
 def test_two_of_three_disks_are_lost(tmp_path):
     backup = tmp_path / "backup"
-    with HealingCluster(tmp_path, 3, f"--backup-url={backup}", size=3) as cluster:
+    with HealingCluster(tmp_path, 3, f"--backup-url={backup}", size=3, steady=False) as cluster:
         a, b, c = cluster.members
         a.options += (f"--audit-log={a.directory / 'audit.log'}",)
         start(cluster)
@@ -252,7 +252,7 @@ def test_a_backup_that_cannot_be_compared_does_not_block_a_recovery(tmp_path):
 
 
 def test_lost_members_that_return_rejoin_and_keep_the_writes_that_only_they_have(tmp_path):
-    with HealingCluster(tmp_path, 3) as cluster:
+    with HealingCluster(tmp_path, 3, steady=False) as cluster:
         a, b, c = start(cluster)
         assert keys_of(a) == KEYS
         a.kill()
@@ -286,7 +286,7 @@ def test_lost_members_that_return_rejoin_and_keep_the_writes_that_only_they_have
 
 
 def test_a_returning_majority_acknowledges_no_write_once_it_knows_of_the_recovery(tmp_path):
-    with HealingCluster(tmp_path, 3) as cluster:
+    with HealingCluster(tmp_path, 3, steady=False) as cluster:
         a, b, c = start(cluster)
         assert keys_of(a) == KEYS
         b.kill()
@@ -360,7 +360,7 @@ def test_the_survivor_with_the_most_recent_log_recovers_with_tls_and_auth(tmp_pa
     monkeypatch.setattr(ClusterMember, "peer_url", https)
     authority = Authority(tmp_path)
     flags = (*authority.issue("peer").flags("peer-"), f"--peer-trusted-ca-file={authority.path}")
-    with HealingCluster(tmp_path, 5, *flags, "--peer-client-cert-auth") as cluster:
+    with HealingCluster(tmp_path, 5, *flags, "--peer-client-cert-auth", steady=False) as cluster:
         behind, ahead, *lost = start(cluster)
         behind.kill()
         write_keys(ahead, ["/key/later"])
@@ -395,7 +395,7 @@ def test_the_survivor_with_the_most_recent_log_recovers_with_tls_and_auth(tmp_pa
 
 
 def test_no_promise_is_made_just_after_a_voter_was_removed(tmp_path):
-    with HealingCluster(tmp_path, 3) as cluster:
+    with HealingCluster(tmp_path, 3, steady=False) as cluster:
         for member in cluster.members:
             member.options = cluster.options
         a, b, c = start(cluster)

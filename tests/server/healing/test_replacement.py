@@ -10,8 +10,8 @@ import pytest
 from etcdpy import Client, Error
 from etcdpy.server.healing.join_rules import REPAIRS_MAX
 from tests.cli.salvage.checking import Contents, salvage
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.healing import (
-    DEADLINE_S,
     KEYS,
     HealingCluster,
     check_replaced,
@@ -31,7 +31,7 @@ NO_PROMOTION = {"etcdpy.server.healing.planner.PROMOTE_AFTER_S": 3600}
 
 @pytest.fixture
 def cluster(tmp_path):
-    with HealingCluster(tmp_path, 3, NOT_STRICT) as cluster:
+    with HealingCluster(tmp_path, 3, NOT_STRICT, steady=False) as cluster:
         yield cluster
 
 
@@ -124,7 +124,7 @@ def test_a_damaged_log_is_kept_until_a_quorum_has_replaced_its_member(cluster):
 
 def test_the_first_node_of_kubeadm_is_replaced_each_time(tmp_path):
     """Its flags list only itself. kubeadm adds the others as learners, and promotes them."""
-    with HealingCluster(tmp_path, 1, NOT_STRICT) as cluster:
+    with HealingCluster(tmp_path, 1, NOT_STRICT, steady=False) as cluster:
         first = cluster.start().members[0]
         for _ in range(2):
             member = cluster.prepare()

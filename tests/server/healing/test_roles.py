@@ -120,7 +120,7 @@ def test_a_copy_of_a_member_that_has_been_replaced_stays_out():
 
 
 def test_a_wiped_voter_gets_its_seat_back_beside_a_standby(tmp_path):
-    with HealingCluster(tmp_path, 3, size=3) as cluster:
+    with HealingCluster(tmp_path, 3, size=3, steady=False) as cluster:
         voters = [*cluster.start().members]
         standby = cluster.launch_another()
         wait_for_reason(standby, "learner")
@@ -131,7 +131,7 @@ def test_a_wiped_voter_gets_its_seat_back_beside_a_standby(tmp_path):
 
 
 def test_a_copy_of_a_disk_waits_and_keeps_its_files(tmp_path):
-    with HealingCluster(tmp_path, 3, size=3) as cluster:
+    with HealingCluster(tmp_path, 3, size=3, steady=False) as cluster:
         a, b, _ = voters = [*cluster.start().members]
         copy = cluster.prepare()
         cluster.configure(copy)

@@ -5,7 +5,8 @@ from functools import partial
 import pytest
 
 from tests.harness.cluster import Cluster
-from tests.harness.healing import DEADLINE_S, KEYS, keys_of, write_keys
+from tests.harness.deadlines import DEADLINE_S
+from tests.harness.healing import KEYS, keys_of, write_keys
 from tests.harness.metrics import metrics
 from tests.harness.prelude import with_prelude
 from tests.harness.process import Kind, wait_until

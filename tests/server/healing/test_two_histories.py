@@ -31,7 +31,7 @@ def salvaged_keys(directory, path):
 
 
 def test_a_damaged_member_does_not_join_a_cluster_that_was_founded_again(tmp_path):
-    with HealingCluster(tmp_path, 3) as cluster:
+    with HealingCluster(tmp_path, 3, steady=False) as cluster:
         a, b, c = cluster.start().members
         assert keys_of(a) == KEYS
         cluster.close()
@@ -48,7 +48,7 @@ def test_a_damaged_member_does_not_join_a_cluster_that_was_founded_again(tmp_pat
 
 
 def test_empty_members_found_no_cluster_beside_one_that_waits_for_a_snapshot(tmp_path):
-    with HealingCluster(tmp_path, 3, *FEW_ENTRIES) as cluster:
+    with HealingCluster(tmp_path, 3, *FEW_ENTRIES, steady=False) as cluster:
         a, b, c = cluster.start().members
         c.stop()
         later = [f"/key/{number}" for number in range(20, 45)]
@@ -75,7 +75,7 @@ def test_empty_members_found_no_cluster_beside_one_that_waits_for_a_snapshot(tmp
 
 
 def test_evidence_of_a_cluster_outlasts_a_restart_until_all_directories_are_emptied(tmp_path):
-    with HealingCluster(tmp_path, 3) as cluster:
+    with HealingCluster(tmp_path, 3, steady=False) as cluster:
         a, b, c = cluster.start().members
         assert keys_of(a) == KEYS
         cluster.close()

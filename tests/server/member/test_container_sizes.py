@@ -25,12 +25,12 @@ from etcdpy.server.monitoring.metrics import exposition
 from etcdpy.server.v2.auth import access, store
 from etcdpy.tree import history, past_event_paths, watch
 from tests.harness.containers import measure
+from tests.harness.deadlines import DEADLINE_S
 from tests.server.member.mixed_actions import Actions
 from tests.server.member.with_flags import running
 
 pytestmark = pytest.mark.interpreted
 
-DEADLINE_S = 20.0
 #: A level container may differ by this many items, such as timers. Keep it below the rounds.
 NOISE_COUNT = 4
 SNAPSHOT_COUNT, CATCH_UP_COUNT, TOKEN_TTL_S = 50, 10, 300

@@ -12,11 +12,11 @@ import pytest
 from websockets.sync.client import connect
 
 from etcdpy.server.member import preload
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.ports import free_port
 from tests.harness.prelude import PreludeMember
 from tests.harness.process import ROOT, Kind
 
-DEADLINE_S = 60
 #: A plain start imports none of these modules, and nothing below them.
 SLOW = """
     OpenSSL aiohttp bcrypt cryptography dns google google_crc32c jwt websockets yaml

@@ -10,6 +10,7 @@ from etcdpy.cluster.peers.protocol import Cause
 from etcdpy.server.member import left_behind
 from etcdpy.server.monitoring.report.sample import Trouble
 from etcdpy.tree.stored_membership import Member
+from tests.harness.deadlines import DEADLINE_S
 from tests.server.monitoring.report.samples import sample
 
 BAD_CERTIFICATE = "remote error: tls: bad certificate"
@@ -157,7 +158,7 @@ def test_evidence_expires_while_the_peers_are_silent_and_stopping_does_not_wait(
         assert (await member.run(20))["no quorum"] == 12
         assert not any(member.refusals.values())
         assert member.asked == [5, 9]
-        await asyncio.wait_for(member.monitor.stop(), 5)
+        await asyncio.wait_for(member.monitor.stop(), DEADLINE_S)
         assert asyncio.all_tasks() == {asyncio.current_task()}
 
     asyncio.run(test())

@@ -6,10 +6,9 @@ import sys
 from pathlib import Path
 
 from tests.harness import macos
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.prelude import PreludeMember
 from tests.harness.process import ROOT, Kind
-
-DEADLINE_S = 60
 
 
 def test_a_member_serves_etcdctl_and_keeps_its_data(tmp_path: Path) -> None:

@@ -14,7 +14,8 @@ from etcdpy.server.member.member import Member
 from etcdpy.server.replica.expirer import BACKLOG_SYNC_COUNT, SYNC_LIMIT
 from etcdpy.tree.command import Command
 from etcdpy.tree.watch import Watcher
-from tests.harness.local_member import DEADLINE_S, put, run, running, until
+from tests.harness.deadlines import DEADLINE_S
+from tests.harness.local_member import put, run, running, until
 from tests.tree.reads import list_below
 
 

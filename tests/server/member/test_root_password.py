@@ -5,10 +5,11 @@ import signal
 import pytest
 
 import etcdpy
-from tests.harness.auth_requests import PATIENT_FLAGS, basic, etcdctl, http, succeed
-from tests.harness.cluster import STEADY, Cluster
+from tests.harness.auth_requests import basic, etcdctl, http, succeed
+from tests.harness.cluster import Cluster
 from tests.harness.process import Kind, Member
 from tests.harness.releases import WITHOUT_ROOT_PASSWORD, unpack_release
+from tests.harness.timers import STEADY
 
 PASSWORD = "caf\u00e9 hunter2"
 READY = "ready to serve client requests"
@@ -38,7 +39,7 @@ def opened_by(member, login):
     """Return the APIs whose keys a login, or "" for none, can read."""
     v2 = http(member, "GET", "/v2/keys/?quorum=true", authorization=login and basic(login))
     user = [f"--user={login}"] if login else []
-    code, _, _ = etcdctl(member, *PATIENT_FLAGS["3"], "get", "a", *user)
+    code, _, _ = etcdctl(member, "get", "a", *user)
     return {api for api, is_open in (("v2", v2.status == 200), ("v3", code == 0)) if is_open}
 
 
@@ -171,7 +172,7 @@ def test_members_that_start_together_agree(tmp_path, has_older_release):
 
 
 def test_different_files_are_noticed(tmp_path):
-    with Cluster(Kind.ETCDPY, tmp_path, 3) as cluster:
+    with Cluster(Kind.ETCDPY, tmp_path, 3, steady=False) as cluster:
         for member in cluster.members:
             member.options = (*STEADY, flag_for(member.directory, member.name))
         start_together(cluster)

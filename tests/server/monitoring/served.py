@@ -7,7 +7,8 @@ from pathlib import Path
 
 from etcdpy.base.condition import HEADER
 from tests.cli.etcdctl.in_process import run
-from tests.harness.local_member import DEADLINE_S, running
+from tests.harness.deadlines import DEADLINE_S
+from tests.harness.local_member import running
 from tests.harness.loop_thread import LoopThread
 from tests.harness.ports import free_port
 

@@ -12,7 +12,7 @@ from etcdpy.server.monitoring.memory_use import SCARCE_RATIO
 from etcdpy.server.monitoring.report.sample import Memory, decode_sample, encode_sample
 from etcdpy.testing import Etcd
 from tests.cli.etcdctl.in_process import run
-from tests.harness.local_member import DEADLINE_S
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.monitoring_files import alerts
 from tests.server.monitoring.report.samples import merge, sample
 from tests.server.monitoring.served import Served

@@ -11,6 +11,7 @@ import pytest
 
 from tests.acceptance.environment import run_or_skip
 from tests.harness.cluster import Cluster, request_json
+from tests.harness.deadlines import scaled
 from tests.harness.monitoring_files import ALERTS, alerts
 from tests.harness.ports import free_port
 from tests.harness.process import ROOT, Kind, tied_to_parent, wait_until
@@ -19,7 +20,7 @@ pytestmark = pytest.mark.soak
 
 INSTALLED = ROOT / "build" / "prometheus"
 #: The alerts about missing members fire after one minute.
-DEADLINE_S = 180
+DEADLINE_S = scaled(180)
 MEMBER_LOST = {"EtcdpyMembersDown", "EtcdpyQuorumInDanger"}
 
 

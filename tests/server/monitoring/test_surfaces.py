@@ -13,7 +13,7 @@ from etcdpy.base.errors import EtcdError
 from etcdpy.cluster.apply.linearizer import Linearizer
 from etcdpy.server.monitoring.report.sample import DIVERGED
 from etcdpy.server.monitoring.report.sampler import take_sample
-from tests.harness.local_member import DEADLINE_S
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import ROOT
 from tests.server.monitoring.report.samples import merge
 from tests.server.monitoring.served import Served

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import ROOT
 
 #: Follows Logfire's rule for the models that it records.
@@ -38,7 +39,7 @@ def run_beside(plugin: str, folder: Path, *arguments: str) -> subprocess.Complet
         capture_output=True,
         text=True,
         check=False,
-        timeout=60,
+        timeout=DEADLINE_S,
     )
 
 

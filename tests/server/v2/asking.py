@@ -5,7 +5,7 @@ import json
 from contextlib import closing
 
 from tests.harness.client import FORM, HttpResponse
-from tests.harness.raw_http import DEADLINE_S
+from tests.harness.deadlines import DEADLINE_S
 
 
 def begin(port, method, target, body=None, headers=None):

@@ -7,7 +7,7 @@ import pytest
 
 from etcdpy.server.v2 import listing_body, waiting
 from etcdpy.tree.history import EVENTS_MAX
-from tests.harness.loop_thread import DEADLINE_S
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import wait_until
 from tests.http.server import ServerThread
 from tests.server.proxy.v2.serving import ProxyThread, url_of

@@ -8,7 +8,7 @@ from tests.harness.releases import PREVIOUS, unpack_release
 
 
 def test_a_post_skips_the_names_that_are_taken(tmp_path):
-    with Cluster(Kind.ETCDPY, tmp_path, 3) as cluster:
+    with Cluster(Kind.ETCDPY, tmp_path, 3, steady=False) as cluster:
         old, *new = cluster.members
         old.sources = unpack_release(PREVIOUS)
         cluster.start()

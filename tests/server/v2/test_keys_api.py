@@ -6,8 +6,9 @@ import pytest
 
 from etcdpy.base.error_texts import RAFT_INTERNAL
 from etcdpy.base.errors import EtcdError
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import wait_until
-from tests.harness.raw_http import DEADLINE_S, connect, exchange, read_all, request
+from tests.harness.raw_http import connect, exchange, read_all, request
 from tests.http.server import ServerThread
 from tests.server.v2.asking import ask, begin, error_of, finish
 

@@ -13,7 +13,7 @@ import pytest
 
 from etcdpy.base.go.gojson import writer
 from etcdpy.server.v2 import large_bodies
-from tests.harness.loop_thread import DEADLINE_S
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import wait_until
 from tests.harness.raw_http import (
     connect,

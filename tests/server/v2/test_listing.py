@@ -14,7 +14,7 @@ from etcdpy.http.overload import memory_pool
 from etcdpy.http.overload.response_memory import Grant
 from etcdpy.server.v2.listing_body import INLINE_LISTING_NODES_MAX, SHARED_BYTES_MAX
 from etcdpy.tree import old_values
-from tests.harness.loop_thread import DEADLINE_S
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import wait_until
 from tests.harness.raw_http import connect, exchange, read_all, request, small_buffer, unchunked
 from tests.http.server import ServerThread
@@ -157,7 +157,7 @@ def test_a_slow_client_sees_one_index_and_blocks_no_other(server: ServerThread) 
     with small_buffer(server.port) as sock:
         sock.sendall(request(target=TARGET))
         taken = sock.recv(2_000)
-        client = http.client.HTTPConnection("127.0.0.1", server.port, timeout=30)
+        client = http.client.HTTPConnection("127.0.0.1", server.port, timeout=DEADLINE_S)
         for number in range(0, FILES, 10):
             for directory in (0, DIRECTORIES - 1):
                 path = f"/v2/keys/d{directory:03}/{number}"
@@ -197,7 +197,7 @@ def test_a_disconnect_releases_the_listing(server: ServerThread) -> None:
     with connect(server.port) as sock:
         sock.sendall(request(target=b"/version"))
         assert read_all(sock)
-    wait_until(lambda: not is_any_listing_open(server), 30.0, "the listing is closed")
+    wait_until(lambda: not is_any_listing_open(server), DEADLINE_S, "the listing is closed")
 
 
 def test_stop_ends_a_listing_that_is_being_sent(server: ServerThread) -> None:

@@ -4,7 +4,8 @@ import random
 
 import pytest
 
-from tests.harness.http2 import DEADLINE_S, Http2Client
+from tests.harness.deadlines import DEADLINE_S
+from tests.harness.http2 import Http2Client
 from tests.harness.process import Kind, wait_until
 from tests.harness.secure import Files, SecureMember
 

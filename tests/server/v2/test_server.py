@@ -1,14 +1,16 @@
 """The server's life cycle: no responses until it is ready, and a quick, clean stop."""
 
+import asyncio
 import socket
-import time
 from collections.abc import Iterator
+from unittest import mock
 
 import pytest
 
 from etcdpy.cluster.apply.applier import ResultReceiver
 from etcdpy.server.member.route_tables import PEER_ROUTES
 from etcdpy.tree.command import Command
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.raw_http import connect, exchange, put, read_all, request
 from tests.http.server import ServerThread
 from tests.tree import writes
@@ -30,6 +32,26 @@ def is_silent(sock: socket.socket) -> bool:
     return False
 
 
+def timed_stop(server: ServerThread) -> float:
+    """Stop the server, and return the total delay of the timers that it waited for.
+
+    Unlike the time that has passed, this does not grow on a busy machine.
+    """
+    loop, delays_s = server.call(asyncio.get_running_loop), []
+    call_later = loop.call_later
+
+    def counting(delay_s, callback, *arguments, context=None):
+        def fire() -> None:
+            delays_s.append(delay_s)
+            callback(*arguments)
+
+        return call_later(delay_s, fire, context=context)
+
+    with mock.patch.object(loop, "call_later", counting):  # uvloop's `call_at` calls it too
+        server.stop()
+    return sum(delays_s)
+
+
 @pytest.mark.parametrize("target", [b"/v2/keys/", b"/version", b"/health", b"/unknown"])
 def test_before_readiness_connections_are_accepted_but_get_no_response(
     waiting: ServerThread, target: bytes
@@ -39,7 +61,7 @@ def test_before_readiness_connections_are_accepted_but_get_no_response(
         sock.sendall(request(target=target))
         assert is_silent(sock)
         waiting.call(waiting.server.set_ready)
-        sock.settimeout(5)
+        sock.settimeout(DEADLINE_S)
         assert read_all(sock).startswith(b"HTTP/1.1 ")
 
 
@@ -48,7 +70,7 @@ def test_a_server_that_never_became_ready_stops(waiting: ServerThread) -> None:
         sock.sendall(request())
         assert is_silent(sock)
         waiting.stop()
-        sock.settimeout(5)
+        sock.settimeout(DEADLINE_S)
         assert read_all(sock) == b""
 
 
@@ -60,9 +82,7 @@ def test_stop_closes_all_connections_within_milliseconds() -> None:
                 sock.sendall(request(target=b"/v2/keys/k?wait=true", is_last=False))
             elif number % 3 == 1:
                 sock.sendall(put(b"/v2/keys/k", b"value=12345", is_last=False)[:-2])
-        begin_s = time.monotonic()
-        server.stop()
-        assert time.monotonic() - begin_s < 0.5
+        assert timed_stop(server) < 0.5
         for sock in socks:
             read_all(sock)
             sock.close()
@@ -79,9 +99,7 @@ def test_stop_does_not_wait_for_a_client_that_does_not_read() -> None:
         with connect(server.port) as sock:
             sock.sendall(request(target=b"/v2/keys/big"))
             sock.recv(100)
-            begin_s = time.monotonic()
-            server.stop()
-            assert time.monotonic() - begin_s < 0.5
+            assert timed_stop(server) < 0.5
     assert server.errors == []
 
 

@@ -24,6 +24,7 @@ from etcdpy.tree.event import Event
 from etcdpy.tree.history import History
 from etcdpy.tree.tree import Tree
 from etcdpy.tree.watch import Watcher
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import wait_until
 from tests.harness.raw_http import connect, exchange, put, read_all, read_response, request
 from tests.http.server import ServerThread
@@ -298,7 +299,7 @@ def watcher_count(server: ServerThread) -> int:
 
 
 def wait_for_watchers(server: ServerThread, count: int) -> None:
-    wait_until(lambda: watcher_count(server) == count, 5.0, f"{count} watchers")
+    wait_until(lambda: watcher_count(server) == count, DEADLINE_S, f"{count} watchers")
 
 
 def open_watch(server: ServerThread, query: bytes, *, is_last: bool = False) -> socket.socket:

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, Member, ServerError
 from tests.store.saved import SNAPSHOTS, Saved, check_data, etcdpy, failed_start
 
@@ -26,7 +27,7 @@ class Unprivileged(Member):
 def apply_remedy(member: Member) -> None:
     command = member.log_text().rpartition(" run: ")[2].splitlines()[0]
     assert command.startswith(("chown -R ", "chmod -R ")), member.log_tail()
-    subprocess.run(["sh", "-c", command], check=True, timeout=60)
+    subprocess.run(["sh", "-c", command], check=True, timeout=DEADLINE_S)
 
 
 @needs_root

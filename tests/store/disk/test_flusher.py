@@ -9,8 +9,7 @@ from pathlib import Path
 import pytest
 
 from etcdpy.store.disk.flusher import KernelFlusher
-
-DEADLINE_S = 10.0
+from tests.harness.deadlines import DEADLINE_S
 
 
 @pytest.fixture

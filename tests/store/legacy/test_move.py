@@ -16,6 +16,7 @@ from etcdpy.store.disk.files import OsFiles
 from etcdpy.store.snapshots.file_format import FIRST_MACHINE
 from etcdpy.store.storage import Storage
 from etcdpy.store.wal.writer import Limits
+from tests.harness.deadlines import DEADLINE_S
 from tests.store.helpers import (
     CONF,
     DATA,
@@ -32,7 +33,6 @@ from tests.store.helpers import (
 from tests.store.interruptions import interrupted
 from tests.store.simulated_files import SimulatedFiles
 
-DEADLINE_S = 10.0
 #: Several segments and snapshots, and all but the last entry on disk only.
 KEEP_ALL = Limits(segment_bytes=400, wals_max=0, snapshots_max=0, memory_bytes=1)
 

@@ -11,6 +11,7 @@ from hypothesis import strategies as st
 
 from etcdpy.base.go.gojson.fields import string_of
 from etcdpy.base.go.gojson.reader import DEPTH_MAX, JsonError, Value, kind_of, parse, parse_at
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import ROOT
 
 END = "unexpected end of JSON input"
@@ -112,7 +113,7 @@ text = "[" * 500_000
 threading.excepthook = lambda failure: print(failure.exc_type.__name__)
 threading.Thread(target=lambda: {call}).start()
 """
-    output = subprocess.check_output([sys.executable, "-c", program], cwd=ROOT, timeout=60)
+    output = subprocess.check_output([sys.executable, "-c", program], cwd=ROOT, timeout=DEADLINE_S)
     assert output == b"JsonError\n"
 
 

@@ -15,9 +15,10 @@ from etcdpy.http.tls.settings import TlsSettings
 from etcdpy.pb.messages.kv import KeyValue, RangeResponse
 from tests.cli.etcdctl import in_process
 from tests.cli.etcdctl.cluster import LEAVES_SOCKETS
-from tests.cli.etcdctl.running import BOTH, DEADLINE_S, OURS, Running
+from tests.cli.etcdctl.running import BOTH, OURS, Running
 from tests.client.core.servers import Scripted, silent_address
 from tests.harness.certificates import SERVER_AUTH
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, Member
 from tests.http.tls import kinds
 from tests.server.proxy.v2.serving import ScriptedMember, read_head
@@ -49,7 +50,7 @@ def test_a_dial_timeout_of_0_is_no_limit(program):
 
 def test_the_dial_timeout_ends_an_attempt_and_another_follows():
     with socket.create_server(("127.0.0.1", 0)) as silent, ExitStack() as stack:
-        silent.settimeout(DEADLINE_S / 4)  # less than an attempt takes with --dial-timeout=0
+        silent.settimeout(10)  # less than an attempt takes with --dial-timeout=0
         url = f"https://127.0.0.1:{silent.getsockname()[1]}"
         args = ("--dial-timeout=50ms", "--command-timeout=1m", "get", "a")
         with Running(OURS, [url], *args) as get:
@@ -88,7 +89,7 @@ def test_a_jwt_is_sent_as_it_is_and_never_replaced(user):
 
 def test_a_new_connection_gets_past_a_hanging_member_behind_a_load_balancer():
     with socket.create_server(("127.0.0.1", 0)) as balancer:
-        balancer.settimeout(DEADLINE_S / 4)  # less than the first attempt may stay pending
+        balancer.settimeout(10)  # less than the first attempt may stay pending
         address = f"127.0.0.1:{balancer.getsockname()[1]}"
         args = ("--dial-timeout=500ms", "--command-timeout=1m", "put", "a", "b")
         with Running(OURS, [address], *args), balancer.accept()[0], balancer.accept()[0] as second:

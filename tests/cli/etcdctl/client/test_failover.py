@@ -5,9 +5,10 @@ import time
 import pytest
 
 from tests.cli.etcdctl.cluster import LEAVES_SOCKETS, Etcdctl
-from tests.cli.etcdctl.running import BOTH, DEADLINE_S, ETCDS, OURS, Running, stopped
+from tests.cli.etcdctl.running import BOTH, ETCDS, OURS, Running, stopped
 from tests.conformance.v3.player import start
 from tests.harness.cluster import Cluster
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, Member, wait_until
 from tests.harness.proxy import GrpcProxy
 
@@ -34,7 +35,7 @@ QUICK_PINGS = (
 
 @pytest.fixture(scope="module", params=SERVERS)
 def cluster(request, tmp_path_factory):
-    with Cluster(request.param, tmp_path_factory.mktemp("three"), 3) as cluster:
+    with Cluster(request.param, tmp_path_factory.mktemp("three"), 3, steady=False) as cluster:
         yield start(cluster)
 
 

@@ -7,6 +7,7 @@ from pathlib import Path
 from etcdpy.cli.etcdctl.client.diagnostics import find_condition
 from tests.cli.etcdctl.cluster import LEAVES_SOCKETS
 from tests.cli.etcdctl.in_process import run
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.ports import free_port
 from tests.harness.process import wait_until
 
@@ -21,7 +22,9 @@ def test_the_condition_replaces_the_guess_that_it_is_not_etcd(tmp_path: Path) ->
     with subprocess.Popen([sys.executable, "-m", "etcdpy", *flags]) as process:
         try:
             wait_until(
-                lambda: "waits to join" in find_condition(url, None, has_tls=False), 60, "the wait"
+                lambda: "waits to join" in find_condition(url, None, has_tls=False),
+                DEADLINE_S,
+                "the wait",
             )
             code, _, err = run(["top", "--count=1"], {"ETCDCTL_ENDPOINTS": url}, b"", "/")
         finally:

@@ -16,7 +16,8 @@ from etcdpy.tree.stored_membership import Member
 from tests.cli.etcdctl.in_process import run
 from tests.cli.etcdctl.scripted import scripted
 from tests.harness.cluster import Cluster
-from tests.harness.healing import DEADLINE_S, KEYS, HealingCluster, keys_of
+from tests.harness.deadlines import DEADLINE_S
+from tests.harness.healing import KEYS, HealingCluster, keys_of
 from tests.harness.process import Kind, wait_until
 from tests.harness.releases import PREVIOUS, PREVIOUS_VERSION, unpack_release
 from tests.harness.top import HOSTILE, make_report, serving
@@ -40,7 +41,7 @@ def wait_for_status(endpoint, *texts):
 
 
 def test_a_cluster_grows_and_shrinks_and_the_status_explains_each_step(tmp_path):
-    with HealingCluster(tmp_path, 3, size=3) as members:
+    with HealingCluster(tmp_path, 3, size=3, steady=False) as members:
         for member in members.members:
             member.options += (f"--audit-log={tmp_path / member.name}.audit",)
         first, second, third = members.start().members
@@ -76,7 +77,7 @@ def test_a_cluster_grows_and_shrinks_and_the_status_explains_each_step(tmp_path)
 
 @pytest.mark.soak
 def test_shrinking_removes_the_leader_and_the_only_endpoint_and_promotes_no_standby(tmp_path):
-    with HealingCluster(tmp_path, 3, size=3) as members:
+    with HealingCluster(tmp_path, 3, size=3, steady=False) as members:
         leader, (queried, kept) = members.start().leader(), members.followers()
         standby = members.launch_another()
         wait_for_status(queried.client_url, "ready to take over")
@@ -94,7 +95,7 @@ def test_shrinking_removes_the_leader_and_the_only_endpoint_and_promotes_no_stan
 
 @pytest.mark.soak
 def test_a_silent_voter_has_a_countdown_while_a_standby_is_ready(tmp_path):
-    with HealingCluster(tmp_path, 3, size=3) as members:
+    with HealingCluster(tmp_path, 3, size=3, steady=False) as members:
         leader, (silent, _) = members.start().leader(), members.followers()
         members.launch_another()
         silent.kill()
@@ -122,7 +123,7 @@ def test_a_member_without_data_gives_its_reason_although_there_is_no_quorum():
 
 
 def test_a_survivor_that_restarted_without_a_quorum_gives_its_reason_once(tmp_path):
-    with Cluster(Kind.ETCDPY, tmp_path, 2) as members:
+    with Cluster(Kind.ETCDPY, tmp_path, 2, steady=False) as members:
         survivor, lost = members.start().members
         lost.kill()
         survivor.kill()

@@ -17,6 +17,7 @@ from etcdpy.cli.etcdctl.commands.copy_v2.leases import Leases
 from etcdpy.cli.etcdctl.errors import CtlError
 from tests.cli.etcdctl.cluster import LEAVES_SOCKETS, Etcdctl
 from tests.cli.etcdctl.commands.v2_keys import put, v2
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.ports import free_port
 from tests.harness.process import Kind, Member
 from tests.harness.secure import Files, SecureMember
@@ -217,7 +218,7 @@ def test_errors_name_their_cause(ctl: Etcdctl) -> None:
 def test_a_server_without_v2_is_explained(kind: Kind, tmp_path: Path) -> None:
     with Member(kind, tmp_path, "--enable-v2=false") as member:
         member.launch()  # `start` would wait for the v2 API
-        member.wait_for_log("ready to serve client requests", deadline_s=60)
+        member.wait_for_log("ready to serve client requests", deadline_s=DEADLINE_S)
         assert "--enable-v2" in Etcdctl(member)("copy-v2", "/", code=1)
 
 

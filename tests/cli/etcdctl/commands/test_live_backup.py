@@ -19,6 +19,7 @@ from etcdpy.store.directory.layout import FORMAT_NAME
 from etcdpy.store.disk.files import OsFiles
 from tests.harness import commands
 from tests.harness.cluster import request_json
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, Member, wait_until
 
 CHURN = ("--snapshot-count=20", "--max-snapshots=2", "--max-wals=1")
@@ -55,7 +56,7 @@ def test_a_copy_made_under_load_has_every_earlier_write(level: int, tmp_path: Pa
         member.start()
         writer = pool.submit(write)
         try:
-            wait_until(lambda: len(revisions) > 60, 30, "some snapshots")
+            wait_until(lambda: len(revisions) > 60, DEADLINE_S, "some snapshots")
             for copy in (tmp_path / "first", tmp_path / "second"):
                 copy.mkdir()  # as kubespray does
                 copies[copy] = revisions[-1] - 1
@@ -76,7 +77,7 @@ def test_files_that_are_removed_or_grow_during_the_copy_do_not_change_it(tmp_pat
         for number in range(50):
             put(member, number)
         source = DataDir.open(files, str(member.data_dir), is_read_only=True)
-        wait_until(lambda: files.freeze(source), 30, "a moment without a snapshot")
+        wait_until(lambda: files.freeze(source), DEADLINE_S, "a moment without a snapshot")
         for number in range(50, 150):
             put(member, number)
         member.stop()
@@ -92,4 +93,4 @@ def test_a_format_file_of_an_earlier_release_is_no_change(tmp_path: Path) -> Non
         path = member.start().data_dir / FORMAT_NAME
         path.write_text(path.read_text().rpartition(",")[0] + "}\n")
         with closing(DataDir.open(files, str(member.data_dir), is_read_only=True)) as source:
-            wait_until(lambda: files.freeze(source), 30, "a moment without a snapshot")
+            wait_until(lambda: files.freeze(source), DEADLINE_S, "a moment without a snapshot")

@@ -10,10 +10,10 @@ from collections.abc import Iterator
 import pytest
 
 from tests.cli.etcdctl.cluster import LEAVES_SOCKETS, Etcdctl, started
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, wait_until
 
 pytestmark = LEAVES_SOCKETS
-DEADLINE_S = 20.0
 
 
 @pytest.fixture(scope="module")

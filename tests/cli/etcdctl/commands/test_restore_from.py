@@ -14,9 +14,10 @@ from etcdpy.cli.etcdctl.errors import CallError
 from tests.cli.etcdctl.backups import after_the_diff, save
 from tests.cli.etcdctl.cluster import KINDS, LEAVES_SOCKETS, Etcdctl
 from tests.cli.etcdctl.in_process import run
-from tests.cli.etcdctl.running import DEADLINE_S, OURS
+from tests.cli.etcdctl.running import OURS
 from tests.cli.etcdctl.terminal import run_on_terminal
 from tests.harness import kubernetes_objects
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.kubernetes_objects import ACTIVE, TERMINATING
 from tests.harness.process import Kind, Member, wait_until
 

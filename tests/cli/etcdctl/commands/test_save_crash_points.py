@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from etcdpy.server.restore.snapshot_file_v3 import check_digest
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, Member
 
 #: etcdctl, with a fault in place of the file operation that has the given number.
@@ -48,7 +49,7 @@ def test_an_interrupted_save_keeps_the_previous_backup(tmp_path: Path) -> None:
             env=member.environment(),
             capture_output=True,
             text=True,
-            timeout=60,
+            timeout=DEADLINE_S,
             check=False,
         )
 

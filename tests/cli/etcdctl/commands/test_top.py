@@ -20,8 +20,9 @@ from etcdpy.cli.etcdctl.commands.top.screen import ENTER, LEAVE
 from etcdpy.cli.etcdctl.commands.top.table import width_of
 from etcdpy.pb.messages.api_status import ActivityRequest
 from etcdpy.testing import Etcd, EtcdCluster
-from tests.cli.etcdctl.running import DEADLINE_S, OURS, Running
+from tests.cli.etcdctl.running import OURS, Running
 from tests.cli.etcdctl.scripted import HANG, scripted
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import wait_until
 from tests.harness.top import HOSTILE, make_report, response_of, serving, top
 

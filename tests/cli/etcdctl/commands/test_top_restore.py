@@ -6,8 +6,8 @@ import shlex
 import pytest
 
 from etcdpy.testing import Etcd
-from tests.cli.etcdctl.running import DEADLINE_S
 from tests.cli.etcdctl.undo_recipe import Operator
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import wait_until
 from tests.server.monitoring.report.users import v2
 

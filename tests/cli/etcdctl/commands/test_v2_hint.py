@@ -10,7 +10,7 @@ import pytest
 from etcdpy.cli.etcdctl.commands.kv import v2_lookup
 from etcdpy.cli.etcdctl.etcdctl import main
 from tests.cli.etcdctl.in_process import run
-from tests.harness.auth_requests import FAST_HASHES, PATIENT_FLAGS, basic, http, succeed
+from tests.harness.auth_requests import FAST_HASHES, basic, http, succeed
 from tests.harness.ports import free_port
 from tests.harness.process import Kind, Member
 
@@ -62,7 +62,7 @@ def on_terminal() -> int:
 
 
 def ctl(endpoints: str, text: str, user: str = ROOT, main=on_terminal) -> tuple[int, bytes, bytes]:
-    words = [*PATIENT_FLAGS["3"], f"--endpoints={endpoints}", f"--user={user}", *text.split()]
+    words = [f"--endpoints={endpoints}", f"--user={user}", *text.split()]
     return run(words, {}, b"", "/", main)
 
 

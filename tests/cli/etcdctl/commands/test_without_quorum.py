@@ -10,6 +10,7 @@ from etcdpy.client.core.blocking import BlockingChannel
 from etcdpy.http.grpc.client_call import Status
 from tests.harness.auth_requests import FAST_HASHES, etcdctl
 from tests.harness.cluster import Cluster
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, Member
 
 pytestmark = [
@@ -25,12 +26,12 @@ def survivor(tmp_path_factory):
     directory = tmp_path_factory.mktemp("cluster")
     (directory / "secret").write_text("pw")
     flag = f"--root-password-file={directory / 'secret'}"
-    with Cluster(Kind.ETCDPY, directory, 2, flag, *FAST_HASHES) as cluster:
+    with Cluster(Kind.ETCDPY, directory, 2, flag, *FAST_HASHES, steady=False) as cluster:
         for member in cluster.members:
             member.peers = [f"{one.name}={one.peer_url}" for one in cluster.members]
             member.launch()
         for member in cluster.members:
-            member.wait_for_log("ready to serve client requests", deadline_s=60)
+            member.wait_for_log("ready to serve client requests", deadline_s=DEADLINE_S)
         cluster.members[1].kill()
         yield cluster.members[0]
 

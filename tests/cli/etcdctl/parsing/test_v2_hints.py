@@ -14,6 +14,7 @@ from etcdpy.cli.etcdctl.v2.command_table import COMMANDS as V2_COMMANDS
 from etcdpy.cli.etcdctl.v2.etcdctl import main as v2_main
 from tests.cli.etcdctl.cluster import LEAVES_SOCKETS, Etcdctl, started
 from tests.cli.etcdctl.in_process import run
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, wait_until
 
 pytestmark = LEAVES_SOCKETS
@@ -154,7 +155,7 @@ def test_the_suggested_watch_ignores_siblings(
 
     with output.open("w") as file, subprocess.Popen(command, stdout=file) as process:
         try:
-            wait_until(has_fired, 60, "the watch reports two events")
+            wait_until(has_fired, DEADLINE_S, "the watch reports two events")
         finally:
             process.kill()
     assert "/application" not in output.read_text()

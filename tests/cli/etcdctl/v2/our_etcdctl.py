@@ -8,9 +8,6 @@ from tests.cli.etcdctl.in_process import run
 from tests.conformance.etcdctl_suite import Ctl, Outcome
 from tests.harness import commands
 
-#: On a busy machine, a response can take longer than the default of two seconds.
-PATIENT = ("--timeout=60s", "--total-timeout=60s")
-
 
 class OurCtl(Ctl):
     """Runs commands in this process, except for those that run in the background."""

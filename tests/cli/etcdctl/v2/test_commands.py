@@ -19,6 +19,7 @@ from tests.conformance.etcdctl_suite import (
     TestWatch,
     single_member_transcript,
 )
+from tests.harness.patient_etcdctl import PATIENT_FLAGS
 from tests.harness.process import Launcher
 from tests.harness.reference import Trait, lacks
 
@@ -33,7 +34,6 @@ _ONLY_THEIRS = re.compile(r"stty: .*\n|(?<=Roles:) (?= )|^nobody\n", re.MULTILIN
 _WARNINGS = f"Warning: {describe_open_guest('/*')}.\nWarning: {V3_IS_OPEN}.\n"
 
 #: Checking a password is slow on a busy machine.
-LONG_TIMEOUTS = ("--timeout", "20s", "--total-timeout", "20s")
 _INDEX = re.compile(r"\[\d+\]$", re.MULTILINE)  # creating that user shifts the index
 
 
@@ -43,7 +43,7 @@ def without_help(text: str) -> str:
 
 
 def test_users_have_the_permissions_of_their_roles(launch_etcdpy: Launcher) -> None:
-    ctl = OurCtl(launch_etcdpy().start(), *LONG_TIMEOUTS)
+    ctl = OurCtl(launch_etcdpy().start(), *PATIENT_FLAGS["2"])
     assert ctl("user", "add", "root:pw") == "User root created\n"
     assert ctl("user", "add", "ann:pw") == "User ann created\n"
     ctl("role", "add", "reader")
@@ -68,7 +68,7 @@ def test_a_missing_argument_has_its_own_exit_code(ctl: Ctl, line: str) -> None:
 @pytest.mark.needs("etcdctl")
 def test_a_session_prints_the_same_as_with_etcdctl(launch_etcdpy: Launcher) -> None:
     theirs, ours = (
-        single_member_transcript(program(launch_etcdpy().start(), *LONG_TIMEOUTS))
+        single_member_transcript(program(launch_etcdpy().start(), *PATIENT_FLAGS["2"]))
         for program in (Ctl, OurCtl)
     )
     if lacks(Trait.ARGUMENTS_CODE):
@@ -81,7 +81,7 @@ def test_a_session_prints_the_same_as_with_etcdctl(launch_etcdpy: Launcher) -> N
 @pytest.mark.needs("etcdctl")
 def test_users_are_managed_as_with_etcdctl(launch_etcdpy: Launcher) -> None:
     theirs, ours = (
-        printed(program(launch_etcdpy().start(), *LONG_TIMEOUTS)) for program in (Ctl, OurCtl)
+        printed(program(launch_etcdpy().start(), *PATIENT_FLAGS["2"])) for program in (Ctl, OurCtl)
     )
     for wanted, found in zip(theirs, ours, strict=True):
         if not wanted.startswith("user passwd nobody"):  # etcd's creates the user

@@ -16,6 +16,7 @@ from etcdpy.cli.etcdctl.v2.etcdctl import main
 from tests.cli.etcdctl.in_process import run
 from tests.cli.etcdctl.v2.our_etcdctl import node
 from tests.conformance.etcdctl_suite import Ctl
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.ports import free_port
 from tests.harness.process import Kind, Member, tied_to_parent
 from tests.harness.secure import Files, SecureMember
@@ -89,7 +90,7 @@ def snapshot(tmp_path: Path) -> str:
 
 
 def test_import_writes_with_the_given_concurrency(snapshot: str) -> None:
-    together, paths = threading.Barrier(3, timeout=10.0), []
+    together, paths = threading.Barrier(3, timeout=DEADLINE_S), []
 
     class Handler(BaseHTTPRequestHandler):
         def do_PUT(self) -> None:

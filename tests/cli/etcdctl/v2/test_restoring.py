@@ -13,6 +13,7 @@ from tests.cli.etcdctl.backups import after_the_diff, save
 from tests.cli.etcdctl.cluster import KINDS, LEAVES_SOCKETS, Etcdctl
 from tests.cli.etcdctl.in_process import run
 from tests.cli.etcdctl.v2.our_etcdctl import OurCtl
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, Member, wait_until
 from tests.server.backup.shipping.helpers import QUICK
 
@@ -53,7 +54,7 @@ def test_a_directory_is_restored_with_its_hidden_keys_and_ttls(
         for name in ("changed", "dir", "file/key", "later"):
             ctl("set", f"/app/{name}", "new")
         words = ("restore", "/app", "--from", str(backup), flags[1], f"--rev={revision}")
-        wait_until(lambda: attempt(*words, "--dry-run")[0] == 0, 40, "the shipped revision")
+        wait_until(lambda: attempt(*words, "--dry-run")[0] == 0, DEADLINE_S, "the shipped revision")
 
         # The session's TTL passes, and the lock's does not.
         clock = SimpleNamespace(time_ns=lambda: time.time_ns() + 1000 * 10**9)
@@ -81,7 +82,9 @@ def test_a_directory_is_restored_with_its_hidden_keys_and_ttls(
         index = int(ctl(*words, "--dry-run").partition("(log index ")[2].partition(")")[0])
         ctl("rm", "/app/_hidden")
         undo = (*words[:-1], f"--deleted={index + 1}..{last}")
-        wait_until(lambda: "_hidden: skipped" in ctl(*undo, "--dry-run"), 40, "the later deletion")
+        wait_until(
+            lambda: "_hidden: skipped" in ctl(*undo, "--dry-run"), DEADLINE_S, "the later deletion"
+        )
         assert "1 added" in ctl(*undo, "--overwrite")
 
         assert "nothing was overwritten" in ctl(*words[:-1], f"--overwritten={index + 1}", code=1)

@@ -9,7 +9,7 @@ import pytest
 from etcdpy.cli.etcdctl.v2 import tree_changes, trees
 from tests.cli.etcdctl.cluster import LEAVES_SOCKETS
 from tests.cli.etcdctl.in_process import run
-from tests.cli.etcdctl.v2.our_etcdctl import PATIENT, OurCtl
+from tests.cli.etcdctl.v2.our_etcdctl import OurCtl
 from tests.harness.process import Kind, Member
 
 pytest_plugins = ("tests.harness.plugin",)
@@ -27,7 +27,7 @@ AWKWARD = {
 
 @pytest.fixture
 def ctl(member):
-    return OurCtl(member, *PATIENT)
+    return OurCtl(member)
 
 
 def export(ctl, *words):
@@ -273,7 +273,7 @@ def test_v3_does_not_import_a_v2_tree(ctl, tmp_path, output):
 
 def test_a_user_needs_only_the_directory_and_an_empty_v3_export_hints_at_v2(tmp_path):
     with Member(Kind.ETCDPY, tmp_path, "--bcrypt-cost=4") as member:
-        ctl = OurCtl(member.start(), *PATIENT)
+        ctl = OurCtl(member.start())
         assert v3(member, "export", "")[2] == ""
         ctl("set", "/app/dir/key", "1")
         everything = export(ctl, "export", "")
@@ -284,7 +284,7 @@ def test_a_user_needs_only_the_directory_and_an_empty_v3_export_hints_at_v2(tmp_
             ctl("user", "add", user)
         ctl("user", "grant", "alice", "--roles=app")
         assert ctl.run("auth", "enable").code == 0
-        root, alice = (OurCtl(member, *PATIENT, "-u", one) for one in ("root:pw", "alice:pw"))
+        root, alice = (OurCtl(member, "-u", one) for one in ("root:pw", "alice:pw"))
         root("role", "revoke", "guest", "--path=/*", "--readwrite")
 
         text = export(alice, "export", "/app")

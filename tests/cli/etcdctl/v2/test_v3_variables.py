@@ -6,7 +6,6 @@ from etcdpy.cli.etcdctl.output import prompts
 from etcdpy.cli.etcdctl.v2 import invocation
 from etcdpy.cli.etcdctl.v2.etcdctl import main
 from tests.cli.etcdctl.in_process import run
-from tests.cli.etcdctl.v2.our_etcdctl import PATIENT
 from tests.harness.auth_requests import FAST_HASHES
 from tests.harness.process import Kind, Member
 from tests.harness.secure import Files, SecureMember
@@ -14,7 +13,7 @@ from tests.harness.secure import Files, SecureMember
 
 def v2(line, stdin=b"", **variables):
     environment = {f"ETCDCTL_{name}": str(value) for name, value in variables.items()}
-    code, out, err = run([*PATIENT, *line.split()], environment, stdin, "/", main)
+    code, out, err = run([*line.split()], environment, stdin, "/", main)
     return code, out.decode(), err.decode()
 
 
@@ -73,7 +72,7 @@ def test_the_systems_cas_are_still_trusted(secure, files, tmp_path):
         "ETCDCTL_CACERT": str(Files.make(tmp_path).authority.path),
         "ETCDCTL_ENDPOINTS": secure.client_url,
     }
-    assert run([*PATIENT, "set", "/public/a", "1"], environment, b"", "/", main)[0] == 0
+    assert run(["set", "/public/a", "1"], environment, b"", "/", main)[0] == 0
 
 
 def test_a_root_certificate_sets_the_password_from_stdin(files, tmp_path):

@@ -6,9 +6,10 @@ from collections.abc import Sequence
 from typing import Any, Self
 
 from etcdpy import Client
+from tests.harness.deadlines import scaled
 from tests.harness.process import Kind, Member, ServerError, tied_to_parent, wait_until
 
-DEADLINE_S = 120.0
+DEADLINE_S = scaled(120)
 CAUGHT_UP = "Caught up at revision"
 NOT_SWITCHED = "Not switched"
 #: Most tests know that nothing writes, so they need not wait for a writer to show itself.

@@ -23,12 +23,12 @@ from etcdpy.store.engine.directory import VersionDirectory
 from etcdpy.store.snapshots.directory import Snapshots
 from etcdpy.store.snapshots.reader import SnapshotReader
 from etcdpy.tree.machine import ClusterRestorer
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.metrics import metrics
 from tests.harness.process import Member, wait_until
 
 SHIPPING = "etcdpy.server.backup.shipping"
 QUICK = {f"{SHIPPING}.session.SEGMENT_INTERVAL_S": 0.05, f"{SHIPPING}.session.POLL_S": 0.05}
-DEADLINE_S = 60.0
 
 
 def start(member: Member, **constants: float) -> Member:

@@ -10,16 +10,9 @@ from etcdpy.server.backup.archive import Archive
 from etcdpy.server.backup.envelope import read_key_file
 from etcdpy.server.backup.target import BackupError
 from tests.harness.cluster import Cluster
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, wait_until
-from tests.server.backup.shipping.helpers import (
-    DEADLINE_S,
-    Backup,
-    metric,
-    put,
-    served,
-    tune,
-    wait_shipped,
-)
+from tests.server.backup.shipping.helpers import Backup, metric, put, served, tune, wait_shipped
 from tests.server.restore.continuous.backups import FIRST, usual_source
 
 

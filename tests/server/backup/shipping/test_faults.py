@@ -11,16 +11,9 @@ import pytest
 from etcdpy import Client, Server
 from etcdpy.server.backup.directory import DirectoryTarget
 from etcdpy.server.backup.shipping import checkpoints, session, shipper
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Launcher, wait_until
-from tests.server.backup.shipping.helpers import (
-    DEADLINE_S,
-    Backup,
-    metric,
-    put,
-    served,
-    start,
-    wait_shipped,
-)
+from tests.server.backup.shipping.helpers import Backup, metric, put, served, start, wait_shipped
 
 pytest_plugins = ("tests.harness.plugin",)
 

@@ -11,18 +11,11 @@ from etcdpy.server.restore.continuous.choosing import Axis, Point
 from etcdpy.server.restore.continuous.restoring import RestoreGoal
 from tests.cli.verify.checking import verify
 from tests.harness.clock import write_offset
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, Launcher, Member, run_to_end, wait_until
 from tests.harness.releases import FORMAT_5, PREVIOUS, unpack_release
 from tests.harness.shipping import key_flag
-from tests.server.backup.shipping.helpers import (
-    DEADLINE_S,
-    Backup,
-    metric,
-    put,
-    served,
-    start,
-    wait_shipped,
-)
+from tests.server.backup.shipping.helpers import Backup, metric, put, served, start, wait_shipped
 from tests.server.restore.continuous.backups import Source, damage, restored_index
 
 pytest_plugins = ("tests.harness.plugin",)

@@ -10,16 +10,9 @@ from etcdpy import Client, Server
 from etcdpy.exceptions import ConfigError
 from etcdpy.server.backup.shipping import session
 from etcdpy.server.restore.continuous.verification import verify_backup
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, Launcher, run_to_end, wait_until
-from tests.server.backup.shipping.helpers import (
-    DEADLINE_S,
-    Backup,
-    metric,
-    put,
-    served,
-    start,
-    wait_shipped,
-)
+from tests.server.backup.shipping.helpers import Backup, metric, put, served, start, wait_shipped
 
 pytest_plugins = ("tests.harness.plugin",)
 

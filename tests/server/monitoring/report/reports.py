@@ -9,9 +9,8 @@ from etcdpy.client.core.credentials import Credentials
 from etcdpy.client.core.options import ChannelOptions
 from etcdpy.pb.messages.api_status import ActivityRequest, ActivityResponse
 from etcdpy.pb.snapshot_v2 import v2_metadata
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import wait_until
-
-DEADLINE_S = 30.0
 
 
 def call(url, *, user=(), v2_user=(), token=b"", **request):

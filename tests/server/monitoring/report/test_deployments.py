@@ -8,10 +8,11 @@ import pytest
 from etcdpy.base.go.grpc_codes import Code
 from etcdpy.testing import Etcd
 from tests.cli.etcdctl.in_process import run
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, wait_until
 from tests.harness.proxy import GrpcProxy
 from tests.harness.secure import Files, SecureCluster
-from tests.server.monitoring.report.reports import DEADLINE_S, call, fetch, wait_for
+from tests.server.monitoring.report.reports import call, fetch, wait_for
 from tests.server.monitoring.report.users import (
     ANN,
     ROOT,

@@ -24,11 +24,11 @@ from etcdpy.server.proxy.grpc.namespace import Namespace
 from etcdpy.server.proxy.grpc.services import ProxyState
 from etcdpy.server.proxy.grpc.services import methods_of as methods_of_proxy
 from etcdpy.server.v3.services import methods_of
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.memory_connection import MemoryClient
 from tests.server.v3.backend import SmallBackend
 
 A = TypeVar("A", bound=Message)
-DEADLINE_S = 20.0
 
 
 class OneMember:

@@ -9,11 +9,11 @@ from etcdpy.http.grpc.client import Client, Stream
 from etcdpy.pb import rpc_pb2
 from tests.conformance.v3.player import start
 from tests.harness.cluster import Cluster
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind
 from tests.harness.proxy import GrpcProxy
 
 WRITES_COUNT = 60
-DEADLINE_S = 30.0
 
 
 @asynccontextmanager

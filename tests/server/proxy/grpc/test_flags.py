@@ -28,6 +28,7 @@ from etcdpy.server.proxy.grpc.settings import Settings
 from tests.cli.etcdctl.cluster import LEAVES_SOCKETS, Etcdctl
 from tests.cli.etcdctl.scripted import scripted
 from tests.harness.certificates import client_context
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, Member, wait_until
 from tests.harness.proxy import GrpcProxy
 from tests.harness.secure import Files
@@ -44,7 +45,7 @@ def declared_settings(arguments: str) -> Settings:
 
 def launched(proxy: GrpcProxy) -> GrpcProxy:
     proxy.launch()
-    proxy.wait_for_log("started gRPC proxy", deadline_s=30.0)
+    proxy.wait_for_log("started gRPC proxy", deadline_s=DEADLINE_S)
     return proxy
 
 
@@ -73,7 +74,9 @@ def lines_of(proxy: GrpcProxy, method: str, calls: int = 1) -> list[dict[str, An
         lines = [line for line in proxy.log_text().splitlines() if line.endswith("}")]
         return [one for one in map(json.loads, lines) if one.get("method", "").endswith(method)]
 
-    wait_until(lambda: sum("code" in one for one in read()) >= calls, 20.0, f"the end of {method}")
+    wait_until(
+        lambda: sum("code" in one for one in read()) >= calls, DEADLINE_S, f"the end of {method}"
+    )
     found = read()
     return [one for one in found if one["call"] == found[-1]["call"]]
 
@@ -95,7 +98,7 @@ def test_secrets_and_large_messages_are_logged_by_size_only(proxy: GrpcProxy) ->
         for number, size in enumerate((CONTENT_BYTES_MAX, CONTENT_BYTES_MAX + 1), 1):
             compare = rpc_pb2.Compare(key=b"k" * (size - 6))
             request = rpc_pb2.TxnRequest(compare=[compare]).SerializeToString()
-            channel.unary_unary("/etcdserverpb.KV/Txn")(request, timeout=20)
+            channel.unary_unary("/etcdserverpb.KV/Txn")(request, timeout=DEADLINE_S)
             line = lines_of(proxy, "KV/Txn", number)[0]
             assert (line["size"], "content" in line) == (size, size == CONTENT_BYTES_MAX)
 
@@ -104,13 +107,15 @@ def test_streams_and_locks_work_while_they_are_logged(proxy: GrpcProxy, member: 
     creates = [rpc_pb2.WatchCreateRequest(key=key) for key in (b"w1", b"w2")]
     requests = [rpc_pb2.WatchRequest(create_request=one).SerializeToString() for one in creates]
     with grpc.insecure_channel(proxy.address) as channel:
-        call = channel.stream_stream("/etcdserverpb.Watch/Watch")(iter(requests), timeout=30)
+        call = channel.stream_stream("/etcdserverpb.Watch/Watch")(
+            iter(requests), timeout=DEADLINE_S
+        )
         responses = map(rpc_pb2.WatchResponse.FromString, call)
         assert [next(responses).created for _ in creates] == [True, True]
         Etcdctl(member)("put", "ns/w2", "v")
         assert next(responses).events[0].kv.key == b"w2"
         call.cancel()
-        assert channel.unary_unary("/v3lockpb.Lock/Lock")(b"\n\x01l", timeout=20)
+        assert channel.unary_unary("/v3lockpb.Lock/Lock")(b"\n\x01l", timeout=DEADLINE_S)
     *messages, end = lines_of(proxy, "Watch/Watch")
     assert sorted(line["msg"] for line in messages) == 2 * ["gRPC request"] + 3 * ["gRPC response"]
     assert end["code"] == 1
@@ -119,7 +124,7 @@ def test_streams_and_locks_work_while_they_are_logged(proxy: GrpcProxy, member: 
 
 def test_the_proxy_registers_in_its_namespace(proxy: GrpcProxy, member: Member) -> None:
     ctl, key = Etcdctl(member), f"ns/all/{proxy.address}"
-    wait_until(lambda: bool(ctl("get", key)), 20.0, "the registration")
+    wait_until(lambda: bool(ctl("get", key)), DEADLINE_S, "the registration")
     lease = ctl.json("get", key, "-w", "json")["kvs"][0]["lease"]
     assert "granted with TTL(77s)" in ctl("lease", "timetolive", f"{lease:x}")
 
@@ -184,7 +189,7 @@ def test_endpoints_follow_the_member_list(member: Member, tmp_path: Path) -> Non
         GrpcProxy(Kind.ETCDPY, tmp_path, [first], *flags) as proxy,
     ):
         ctl = Etcdctl(launched(proxy))
-        wait_until(lambda: ctl.run("get", "k")[0] == 0, 30.0, "a read from the listed member")
+        wait_until(lambda: ctl.run("get", "k")[0] == 0, DEADLINE_S, "a read from the listed member")
 
 
 def handshake(proxy: GrpcProxy, context: ssl.SSLContext) -> tuple[str, str] | None:

@@ -5,8 +5,9 @@ import pytest
 from etcdpy.http.grpc.client import Stream
 from etcdpy.pb import rpc_pb2
 from etcdpy.server.proxy.grpc import keep_alives
+from tests.harness.deadlines import DEADLINE_S
 from tests.server.proxy.grpc.keep_alive import KEEP_ALIVE, renewal_of
-from tests.server.proxy.grpc.proxied import DEADLINE_S, Proxied, run
+from tests.server.proxy.grpc.proxied import Proxied, run
 
 
 def test_a_hundred_clients_that_renew_a_lease_at_once_cost_two_renewals() -> None:

@@ -16,8 +16,9 @@ from etcdpy.http.grpc.calls import Call
 from etcdpy.http.grpc.client_call import TIMED_OUT, CallResult
 from etcdpy.http.grpc.methods import Method, RpcError
 from etcdpy.http.grpc.server import GrpcConfig
+from tests.harness.deadlines import DEADLINE_S
 from tests.http.server import ServerThread
-from tests.server.proxy.grpc.proxied import DEADLINE_S, until
+from tests.server.proxy.grpc.proxied import until
 
 GET = "/etcdserverpb.KV/Range"
 PUT = "/etcdserverpb.KV/Put"
@@ -130,7 +131,7 @@ def test_a_silent_member_is_left_after_a_call_times_out(
         members = AsyncChannel([silent, servers[0].address], on_silence=on_silence)
         waiting = asyncio.create_task(members.call(GET, b""))  # without a timeout
         assert (await members.call(PUT, b"", timeout_s=0.05)).status == TIMED_OUT
-        assert (await asyncio.wait_for(waiting, 10)).message == b"one"
+        assert (await asyncio.wait_for(waiting, DEADLINE_S)).message == b"one"
         assert (await members.call(PUT, b"")).message == b"one"
         await members.close()
 

@@ -10,6 +10,7 @@ import pytest
 
 from tests.conformance.v3.real_etcdctl import ETCDCTL, ctl
 from tests.harness.client import Connection
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.ports import free_port
 from tests.harness.process import Kind, Member, tied_to_parent, wait_until
 from tests.harness.proxy import GrpcProxy
@@ -63,7 +64,7 @@ def test_watches_of_several_processes_share_one_watch_on_the_member(proxy: GrpcP
     before = int(metrics_of(proxy)["etcdpy_grpc_proxy_shared_opened_total"])
     watching = [watch(proxy, "w", "--prefix") for _ in range(3)]
     name = "etcd_grpc_proxy_watchers_coalescing_total"
-    wait_until(lambda: metrics_of(proxy)[name] == "3", 10.0, "three watches are open")
+    wait_until(lambda: metrics_of(proxy)[name] == "3", DEADLINE_S, "three watches are open")
     ctl(proxy, "put", "w1", "x")
     for each in watching:
         assert each.stdout is not None

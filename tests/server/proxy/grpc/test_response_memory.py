@@ -14,6 +14,7 @@ from etcdpy.http.overload import memory_pool
 from etcdpy.pb import rpc_pb2
 from etcdpy.server.proxy.grpc.cache import RangeCache
 from etcdpy.server.proxy.grpc.kv import FIRST_WINDOW, kv_methods
+from tests.harness.deadlines import scaled
 from tests.harness.process import Kind, Member
 
 MIB = 1024 * 1024
@@ -64,7 +65,7 @@ def test_unread_lists_stay_at_the_member_and_all_arrive_in_the_end(member, monke
             client.close()
         await channel.close()
 
-    asyncio.run(asyncio.wait_for(main(), 120))
+    asyncio.run(asyncio.wait_for(main(), scaled(120)))
 
 
 async def receive(stream):

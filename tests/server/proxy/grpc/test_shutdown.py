@@ -13,6 +13,7 @@ from etcdpy.cli.serve.grpc_proxy import DRAIN_S
 from etcdpy.pb import election_pb2, lock_pb2
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.conformance.v3.player import Player, path_of
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, Member, wait_until
 from tests.harness.proxy import GrpcProxy
 
@@ -39,10 +40,12 @@ def test_waiters_leave_their_queue(options: tuple[str, ...], tmp_path: Path) -> 
             pool.submit(proxied.ask, path_of(method), kind(name=b"m").SerializeToString())
             for method, kind in [*REQUESTS.items()] * 2
         ]
-        wait_until(lambda: count_keys() == 5, 20.0, "four calls wait")
+        wait_until(lambda: count_keys() == 5, DEADLINE_S, "four calls wait")
         # The proxy has seen each call's first response once it watches that call's key.
         watches = b"etcdpy_grpc_proxy_shared_watches 5\n"
-        wait_until(lambda: watches in proxy.request("GET", "/proxy/metrics").body, 20.0, "watches")
+        wait_until(
+            lambda: watches in proxy.request("GET", "/proxy/metrics").body, DEADLINE_S, "watches"
+        )
         assert proxy.stop() == -signal.SIGTERM
         assert [each.exception().code() for each in waiters] == [grpc.StatusCode.UNAVAILABLE] * 4
         assert count_keys() == 1

@@ -18,10 +18,10 @@ from etcdpy.http.sockets.acceptor import Listener
 from etcdpy.server.proxy.tcp_gateway import tunnel
 from etcdpy.server.proxy.tcp_gateway.endpoints import Endpoints
 from etcdpy.server.proxy.tcp_gateway.service import Gateway
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.ports import free_port
 from tests.http.server import listen
 
-DEADLINE_S = 60.0
 RETRY_S = 0.05
 CONNECTIONS = 1000
 

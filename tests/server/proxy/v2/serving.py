@@ -18,7 +18,8 @@ from etcdpy.server.proxy.v2.server import ProxyServer
 from etcdpy.server.proxy.v2.stats import ProxyStats
 from etcdpy.server.proxy.v2.upstream import Timeouts, Upstream
 from etcdpy.server.settings.config import Config
-from tests.harness.loop_thread import DEADLINE_S, LoopThread
+from tests.harness.deadlines import DEADLINE_S
+from tests.harness.loop_thread import LoopThread
 from tests.harness.ports import free_port
 from tests.harness.raw_http import Head, Wire
 from tests.http.server import listen

@@ -7,10 +7,9 @@ from pathlib import Path
 
 import pytest
 
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, Member, wait_until
 from tests.harness.proxy import Proxy
-
-DEADLINE_S = 30.0
 
 
 class Latecomer(Proxy):

@@ -5,7 +5,7 @@ import socket
 import pytest
 
 from tests.conformance.proxy_responses import shown
-from tests.harness.loop_thread import DEADLINE_S
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import wait_until
 from tests.harness.raw_http import ask, put_key
 from tests.http.server import ServerThread

@@ -10,7 +10,7 @@ import pytest
 from etcdpy.http.tls.contexts import ClientTls
 from etcdpy.server.proxy.v2 import failover, upstream
 from etcdpy.server.proxy.v2.stats import ProxyStats
-from tests.harness.loop_thread import DEADLINE_S
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import wait_until
 from tests.harness.raw_http import Wire, WireError, get_key, put_key
 from tests.harness.virtual_time import run_virtual

@@ -13,11 +13,11 @@ import psutil
 import pytest
 
 from tests.harness.cluster import Cluster, ClusterMember
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, Limits, Member, wait_until
 from tests.harness.proxy import Proxy
 
 COUNT = 1_000
-DEADLINE_S = 60.0
 KEY = "/v2/keys/watched"
 
 

@@ -15,6 +15,7 @@ from etcdpy.server.proxy.v2.refresher import ClusterUrls, Refresher, UnknownClus
 from etcdpy.server.proxy.v2.stats import ProxyStats
 from etcdpy.server.proxy.v2.stored_cluster import StoredCluster
 from etcdpy.server.proxy.v2.upstream import Timeouts, Upstream
+from tests.harness.deadlines import DEADLINE_S
 
 OLD = ("http://a:2380",)
 NEW = ClusterUrls(("http://b:2380", "http://c:2380"), ("http://b:2379",))
@@ -110,7 +111,7 @@ def test_clients_do_not_wait_for_the_disk(tmp_path: Path, monkeypatch: pytest.Mo
     has_room = threading.Event()
 
     def wait(stored: StoredCluster, urls: Sequence[str]) -> None:
-        assert has_room.wait(10.0)
+        assert has_room.wait(DEADLINE_S)
 
     async def test() -> None:
         monkeypatch.setattr(StoredCluster, "write", wait)

@@ -10,6 +10,7 @@ from etcdpy.server.proxy.v2.failover import Director, Members
 from etcdpy.server.proxy.v2.stats import ProxyStats
 from etcdpy.server.proxy.v2.upstream import UpstreamError
 from etcdpy.server.proxy.v2.upstream_watch import open_watch
+from tests.harness.deadlines import DEADLINE_S
 
 
 def members_of(count, connections=()):
@@ -25,7 +26,7 @@ def test_a_shared_watch_moves_on_from_a_member_that_cannot_serve(error):
         for status in (error, 200)
     )
     members = members_of(2, [rejecting, accepting])
-    watch = asyncio.run(asyncio.wait_for(open_watch(members, Mock()), 5))
+    watch = asyncio.run(asyncio.wait_for(open_watch(members, Mock()), DEADLINE_S))
     assert watch.connection is accepting
     assert (rejecting.close.call_count, len(members.available())) == (1, 1)
 

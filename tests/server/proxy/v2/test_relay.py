@@ -9,7 +9,7 @@ import time
 import pytest
 
 from etcdpy.server.proxy.v2.upstream import Timeouts
-from tests.harness.loop_thread import DEADLINE_S
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import wait_until
 from tests.harness.raw_http import Wire, ask, get_key, put_key
 from tests.http.server import ServerThread

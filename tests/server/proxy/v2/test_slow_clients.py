@@ -9,7 +9,7 @@ import pytest
 
 from etcdpy.http.http1 import connection
 from etcdpy.http.overload.limit_tracking import Limit
-from tests.harness.loop_thread import DEADLINE_S
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import wait_until
 from tests.harness.raw_http import get_key
 from tests.server.proxy.v2.serving import ProxyThread, ScriptedMember, read_head

@@ -9,7 +9,8 @@ import pytest
 
 from tests.harness.certificates import client_context
 from tests.harness.client import Connection
-from tests.harness.process import READY_DEADLINE_S, Kind, wait_until
+from tests.harness.deadlines import DEADLINE_S
+from tests.harness.process import Kind, wait_until
 from tests.harness.secure import UNANSWERED, Files, SecureMember
 from tests.harness.secure_v2_proxy import SecureProxy
 
@@ -42,4 +43,4 @@ def test_the_client_tls_files_are_used_on_both_sides(
         stranger = client_context(files.authority)
         with Connection(proxy.client_url, 10.0, stranger) as client, pytest.raises(UNANSWERED):
             client.request("GET", "/v2/keys/a")
-        wait_until(lambda: proxy.is_running, READY_DEADLINE_S, "the proxy keeps running")
+        wait_until(lambda: proxy.is_running, DEADLINE_S, "the proxy keeps running")

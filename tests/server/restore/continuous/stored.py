@@ -6,6 +6,7 @@ import tempfile
 from pathlib import Path
 
 from etcdpy import Client, Server
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import wait_until
 from tests.harness.shipping import wait_until_shipped
 from tests.server.audit.audited import Audited, b64
@@ -58,9 +59,9 @@ def write_backup(directory: Path) -> None:
     settings |= {"backup_url": str(url), "backup_key_file": key}
     for write in (lambda at: write_stage(at, STAGES[1]), enable_authentication):
         with Server(**settings) as server:
-            wait_until(lambda: any(url.glob("*/checkpoints/*")), 60, "the checkpoint")
+            wait_until(lambda: any(url.glob("*/checkpoints/*")), DEADLINE_S, "the checkpoint")
             write(server.client_url)
-            wait_until_shipped([server], 60)
+            wait_until_shipped([server], DEADLINE_S)
 
 
 if __name__ == "__main__":

@@ -15,8 +15,9 @@ from etcdpy.base.error_texts import RAFT_INTERNAL
 from etcdpy.base.errors import EtcdError
 from etcdpy.server.settings.flags.limits import AUTH_BODY_BYTES_MAX
 from etcdpy.server.v2.listing_body import INLINE_LISTING_NODES_MAX
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import wait_until
-from tests.harness.raw_http import DEADLINE_S, Reply, connect, exchange, read_all, request
+from tests.harness.raw_http import Reply, connect, exchange, read_all, request
 from tests.http.backend import TreeBackend
 from tests.http.server import ServerThread
 from tests.tree import writes

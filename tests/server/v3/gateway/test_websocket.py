@@ -12,12 +12,13 @@ import pytest
 from websockets.asyncio.client import connect
 from websockets.frames import Frame, Opcode
 
+from tests.harness.deadlines import scaled
 from tests.harness.metrics import metrics
 from tests.harness.process import Kind, Member
 
 pytestmark = pytest.mark.interpreted
 
-DEADLINE_S = 120.0
+DEADLINE_S = scaled(120)
 MIB = 1024 * 1024
 #: With this total, the shared part takes one Put at a time.
 LITTLE_MEMORY = {"etcdpy.base.system.request_memory.TOTAL_BYTES_MAX": 16 * MIB}
