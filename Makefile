@@ -1,38 +1,27 @@
 # Each target creates the virtual environment it needs. Only Python must be installed.
 #
-#   make run                        a member on 127.0.0.1:2379 with the console, data in ./default.etcd
-#   make cluster                    the three members of the Procfile, on 2379, 22379 and 32379
-#   make cluster ARGS=infra2        one of them again, after it has exited
-#   make run ARGS='--name a'        a member with extra flags
-#   make unit                       the tests that start no process, in under a minute
-#   make test ARGS='tests/tree -x'  selected tests
-#   make test PYTHON=python3.13     all tests on another Python version
-#   make simulate                   whole members from 30 seeds, with the code's coverage
-#   make simulate SEEDS=1000 TIME=600  up to SEEDS seeds; start none after TIME seconds
-#   make simulate ARGS='42 --trace' one seed with all logs; ARGS=--enumerate for all start states
-#   make simulate-cores SEEDS=200   only Raft, the storage and the state machines, for more steps
-#   make mutants SINCE=main         test 40 one-line bugs in the lines changed since a commit
-#   make mutants PLACES=etcdpy/tree the same, in all lines of these folders or files
-#   make bench COMPILED=1           run, test, soak or bench with the hot modules compiled (setup.py)
-#   make figures                    measure both builds beside etcd and rewrite the published figures
-#   make compare                    ten minutes of ordinary use, here and on the previous release
-#   make compatible                 the previous release's tests of public interfaces, on this code
-#   make reference                  etcd 3.5 from Debian, for tests and benchmarks to compare with
-#   make docs                       the manual as a website with search, in build/site
-#   make schema                     rewrite config.schema.json, config.example.yml and the flag tables
-#   make manifest                   rewrite deploy/kubernetes.yaml from the Helm chart; needs helm
-#   make wheel                      compiled wheels in dist/ for each Python on the PATH; `run` uses them
-#   make qualify                    everything that a release must pass; resumes where it stopped
-#   make release VERSION=1.2.3      the sdist, all wheels and their checksums in dist/, built from HEAD
+#   make run        a member on 127.0.0.1:2379 with the console; ARGS='--name a' adds flags
+#   make cluster    the three members of the Procfile; ARGS=infra2 starts one of them again
+#   make test       the quick tests; ARGS='tests/tree -x' selects, and TIER=all adds the others
+#   make check      formatting, lint, types, import rules and the manual's links
+#   make docs       the manual as a website with search, in build/site
+#   make schema     rewrite config.schema.json, config.example.yml and the flag tables
+#   make reference  etcd 3.5 from Debian, for tests and benchmarks to compare with
+#   make bench      measure etcdpy beside etcd
+#   make wheel      compiled wheels in dist/ for each Python on the PATH; `make run` uses them
+#   make qualify    everything that a release must pass
+#
+# docs/internals/testing.md describes the variables, and the targets for campaigns and releases.
 
 PYTHON ?= python3
-# Tests spend over half their time waiting for servers, so it takes three workers to keep a core
-# busy. Soak tests wait less. Each worker collects all tests, so more than 16 gain nothing.
-JOBS_PER_CORE := $(if $(filter soak,$(MAKECMDGOALS)),2,3)
+TIER ?= quick
+# Tests of processes spend over half their time waiting, so it takes three workers to keep a core
+# busy. Quick and soak tests wait less. Each worker collects all tests, so more than 16 gain nothing.
+JOBS_PER_CORE := $(if $(filter soak,$(MAKECMDGOALS))$(filter quick,$(TIER)),2,3)
 JOBS ?= $(shell jobs=$$(( $$(nproc) * $(JOBS_PER_CORE) )); echo $$(( jobs < 16 ? jobs : 16 )))
 ARGS ?=
 # Some tests run make themselves, and must not inherit the arguments of `make test`.
-unexport ARGS
+unexport ARGS TIER
 # Multiplier for the number of examples that each property test gets in `make soak`.
 SOAK_EXAMPLES ?= 20
 
@@ -44,13 +33,8 @@ ifneq ($(origin PYTHON),file)
 CHOSEN := $(call version_of,$(PYTHON))
 VENV := .venv$(if $(filter-out $(CHOSEN),$(FIRST_VERSION)),-$(CHOSEN))
 endif
-# Other Python versions that `make test` looks for, and the suites it runs on them. These suites
-# depend most on the standard library and take less than 30 seconds.
+# The Python versions for which `make wheel` looks.
 VERSIONS := 3.11 3.12 3.13 3.14
-QUICK := tests/base tests/cli/serve tests/cli/test_main.py tests/http/tls tests/server/bootstrap \
-    tests/server/member tests/server/proxy/tcp_gateway tests/server/settings
-# The suites of `make unit`.
-UNIT := $(addprefix tests/,base cluster consensus mvcc pb server/settings server/v2 server/v3 tree)
 BIN := $(VENV)/bin
 RUN_STAMP := $(VENV)/.ready-to-run
 DEV_STAMP := $(VENV)/.ready-to-develop
@@ -82,13 +66,13 @@ unexport PYTHONDONTWRITEBYTECODE
 
 # The real etcd that `make reference` unpacks takes precedence over an installed one.
 REFERENCE := build/reference
-test quick bench figures soak acceptance mutants compatible: \
+test costs bench figures soak acceptance mutants compatible: \
     export PATH := $(abspath $(REFERENCE)):$(PATH)
 # The real etcd and etcdctl use less CPU time with one thread. Timed comparisons keep Go's default.
-test: export GOMAXPROCS := 1
+test costs: export GOMAXPROCS := 1
 
-.PHONY: run cluster test others quick check bench soak acceptance simulate mutants wheel clean
-.PHONY: figures reference docs schema manifest release unit qualify simulate-cores compare compatible
+.PHONY: run cluster test costs check bench soak acceptance simulate mutants wheel clean
+.PHONY: figures reference docs schema manifest release qualify simulate-cores compare compatible
 
 # A member gets the console, unless a file, a variable or a flag of the user decides that. Other
 # commands, such as ARGS=play, do not have these flags.
@@ -105,25 +89,12 @@ run: $(RUN_STAMP) $(RUN_FROM:%=%/.ready)
 cluster: $(RUN_STAMP) $(RUN_FROM:%=%/.ready)
 	@$(RUN_PATH) PATH="$(abspath $(BIN)):$$PATH" exec $(BIN)/python tools/cluster.py $(ARGS)
 
-# The tests marked slow run only with ARGS, such as ARGS=tests for all of them.
 test: $(DEV_STAMP) $(BUILT)
-	$(IN) $(PYTEST) -n $(JOBS) --dist worksteal \
-	    -m "not soak and not acceptance$(if $(ARGS),, and not slow)" $(ARGS)
-	@$(if $(ARGS)$(COMPILED)$(filter-out file,$(origin PYTHON)),,$(MAKE) --no-print-directory others)
+	$(IN) $(PYTEST) -n $(JOBS) --dist worksteal --tier $(TIER) $(ARGS)
 
-unit: $(DEV_STAMP)
-	$(PYTEST) -n auto --dist worksteal -p tests.no_processes -rfE -m "not soak and not live" \
-	    $(UNIT) $(ARGS)
-
-# Run the quick suites on every other Python version found on the PATH.
-others:
-	@for version in $(filter-out $(FIRST_VERSION),$(VERSIONS)); do \
-	    ! python$$version -c 'import ensurepip, venv' 2>/dev/null || \
-	    $(MAKE) --no-print-directory quick PYTHON=python$$version || exit 1; \
-	done
-
-quick: $(DEV_STAMP)
-	$(PYTEST) -n $(JOBS) --dist worksteal -m "not soak and not live" $(QUICK)
+# Each module runs in one worker, so that its fixtures are set up and counted once.
+costs: $(DEV_STAMP)
+	$(PYTEST) -n $(JOBS) --dist loadfile --tier all --measure $(ARGS)
 
 reference:
 	tests/harness/fetch_etcd.sh $(REFERENCE)

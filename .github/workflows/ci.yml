@@ -10,7 +10,7 @@ jobs:
     runs-on: ubuntu-latest
     # .ci/run installs etcd, Chromium and the other test tools from Debian, which needs root.
     container: debian:12
-    timeout-minutes: 60
+    timeout-minutes: 45
     steps:
       # Without git, the checkout has no history, which the upgrade tests need.
       - run: apt-get update && apt-get install --yes --no-install-recommends ca-certificates git

@@ -31,7 +31,7 @@ EntryTuple = tuple[int, int, int, bytes]  # term, index, kind, data
 # Memory overhead of an entry: a 4-tuple, two integers and the header of a bytes object.
 ENTRY_MEMORY_BYTES: Final = 160
 
-# `Entry(...)` runs a Python frame and is three times slower (`tests.consensus.measure`).
+# `Entry(...)` runs a Python frame and is three times slower (`benchmarks.steps.consensus`).
 make_entry: Final[Callable[[EntryTuple], Entry]] = partial(tuple.__new__, Entry)
 
 

@@ -60,7 +60,7 @@ class Event(NamedTuple):
 ViewFields = tuple[bytes, bytes | None, bool, int | None, int, int, int]
 
 # These build a value from a tuple of all its fields in about half the time of the normal
-# constructor (tests/tree/measure.py: 0.15 against 0.24 us). Each write builds three.
+# constructor (benchmarks/steps/tree.py: 0.15 against 0.24 us). Each write builds three.
 new_view = cast("Callable[[ViewFields], NodeView]", partial(tuple.__new__, NodeView))
 new_event = cast(
     "Callable[[tuple[str, NodeView, NodeView | None, int, bool]], Event]",

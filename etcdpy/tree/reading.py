@@ -1,6 +1,7 @@
 """Reads that need no event: of a single file, and of whether a path has changed.
 
-Most requests read a file, so they skip building an event and a view (tests/http/measure.py).
+Most requests read a file, so they skip building an event and a view
+(benchmarks/steps/v2_request.py).
 """
 
 from itertools import islice

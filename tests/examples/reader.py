@@ -33,7 +33,6 @@ sh -c 'trap "echo stopping >> log" TERM; echo start >> log
 """
 
 MARKS = [
-    pytest.mark.slow,
     pytest.mark.skipif(
         not all(shutil.which(name, path=CRON_ENVIRONMENT["PATH"]) for name in ("curl", "setsid")),
         reason="needs curl and setsid",

@@ -1,4 +1,4 @@
-"""`make test` runs on every Python that it finds, or on the one that is selected."""
+"""`make test` runs one tier on one Python, and `ARGS` only selects."""
 
 import os
 import shutil
@@ -31,7 +31,7 @@ def commands(directory: Path, found: str, *words: str) -> str:
     (project / "pyproject.toml").touch()
     (project / "setup.py").touch()
     # When the tests run under make, its variables are in the environment too.
-    given = ("MAKE", "PYTHON", "ARGS", "JOBS", "COMPILED")
+    given = ("MAKE", "PYTHON", "ARGS", "JOBS", "COMPILED", "TIER")
     inherited = {k: v for k, v in os.environ.items() if not k.startswith(given)}
     return subprocess.run(
         ["make", "--dry-run", "test", *words],
@@ -44,24 +44,20 @@ def commands(directory: Path, found: str, *words: str) -> str:
     ).stdout
 
 
-def test_the_quick_suites_run_on_every_other_python(tmp_path: Path) -> None:
+def test_other_pythons_on_the_path_are_not_used(tmp_path: Path) -> None:
     output = commands(tmp_path, OTHER)
-    assert ".venv/bin/python -m pytest" in output
-    assert f"python{OTHER} -m venv .venv-{OTHER}" in output
-    assert f".venv-{OTHER}/bin/python -m pytest" in output
-
-
-def test_nothing_extra_runs_with_a_single_python(tmp_path: Path) -> None:
-    output = commands(tmp_path, "")
     assert output.count("-m pytest") == 1
     assert ".venv-" not in output
 
 
-def test_a_selected_python_runs_all_suites(tmp_path: Path) -> None:
+def test_arguments_do_not_change_the_tier(tmp_path: Path) -> None:
+    assert "--tier quick tests/tree" in commands(tmp_path, "", "ARGS=tests/tree")
+
+
+def test_a_selected_python_gets_its_own_environment(tmp_path: Path) -> None:
     output = commands(tmp_path, OTHER, f"PYTHON=python{OTHER}")
     assert output.count("-m pytest") == 1
     assert f".venv-{OTHER}/bin/python -m pytest -n" in output
-    assert "not acceptance" in output
 
 
 def test_a_member_is_run_from_the_wheel_until_a_source_changes(tmp_path: Path) -> None:

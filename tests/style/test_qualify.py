@@ -127,7 +127,7 @@ def test_the_budgets_fit_into_the_total():
 
 def runs_soak_tests(part: Part, path: Path) -> bool:
     """Return whether the part's pytest command selects the soak tests of a file."""
-    if not re.search(r" -m (soak|'') ", part.command):
+    if not re.search(r" -m soak ", part.command):
         return False
     ignored = [word.partition("=")[2] for word in part.selection if word.startswith("--ignore=")]
     return any(map(path.is_relative_to, part.selection)) and not any(

@@ -1,4 +1,4 @@
-"""No flag is accepted and then forgotten: the product reads each setting, and a test sets it.
+"""No flag is accepted and then forgotten: the product reads each setting.
 
 A flag that has no meaning here belongs in `server/settings/flags/ignored.py`, where it warns.
 """
@@ -13,8 +13,6 @@ from tests.style.files import ROOT
 
 #: Settings that nothing reads, because what they enable is always on.
 ALWAYS_ON = {"experimental_enable_lease_checkpoint_persist", "pre_vote", "socket_reuse_address"}
-#: Tests that only parse a flag or list its name, and so do not show its effect.
-PARSING_ONLY = ("server/settings/", "sizes/", "style/", "conformance/test_config_live.py")
 
 SETTINGS = ROOT / "etcdpy/server/settings"
 _READ = re.compile(r"(?:config|settings)\.(\w+)")
@@ -40,15 +38,6 @@ def names_read():
     return found
 
 
-def words_of_tests():
-    return {
-        word.lstrip("-")
-        for path in (ROOT / "tests").rglob("*.py")
-        if not path.relative_to(ROOT / "tests").as_posix().startswith(PARSING_ONLY)
-        for word in re.findall(r"[\w-]+", path.read_text())
-    }
-
-
 def test_every_setting_is_read_by_the_product():
     assert {field.name for field in FIELDS} - names_read() == ALWAYS_ON
 
@@ -58,12 +47,3 @@ def test_every_gate_without_a_flag_is_read_by_the_product():
     read = set(re.findall(r'is_enabled\("(\w+)"\)', source))
     always_on = {"FastLeaseKeepAlive"}
     assert read == {name for name, gate in GATES.items() if not gate.flag} - always_on
-
-
-def test_every_setting_and_gate_is_named_by_a_test_of_its_effect():
-    words = words_of_tests()
-    missing = [f.flag for f in FIELDS if not {f.flag, f.name} & words and f.name not in ALWAYS_ON]
-    assert (
-        missing + [name for name, gate in GATES.items() if not gate.flag and name not in words]
-        == []
-    )

@@ -1,5 +1,6 @@
 """The pytest options `--tier` and `--measure`. Without a tier, pytest runs every test."""
 
+import os
 from collections import defaultdict
 
 import pytest
@@ -17,6 +18,8 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 def pytest_configure(config: pytest.Config) -> None:
+    if config.getoption("tier") in (Tier.QUICK, Tier.CI):
+        os.environ.setdefault("ETCDPY_SEED", "0")  # a new seed could fail an innocent commit
     if config.getoption("measure"):
         config.pluginmanager.register(Meter())
         if not hasattr(config, "workerinput"):

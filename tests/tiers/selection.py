@@ -22,12 +22,17 @@ CI_CASE_S_MAX = 20.0
 #: The tests that `make test` runs whole, whatever they cost, because they protect the guarantees.
 ALWAYS = ("tests/integration/test_guarantees.py::",)
 #: The tests that CI runs whole. Their cases are not a sweep: each was written for another bug.
-WHOLE_IN_CI = ("tests/simulation/whole/test_whole.py::test_directed_scenario",)
+WHOLE_IN_CI = (
+    "tests/simulation/whole/test_whole.py::test_directed_scenario",
+    "tests/simulation/test_fixed_seeds.py::",
+    "tests/integration/undo/test_seeds.py::",
+)
 
 
 class Tier(StrEnum):
-    QUICK = "quick"
-    CI = "ci"
+    QUICK = "quick"  # `make test`
+    CI = "ci"  # what CI adds
+    REST = "rest"  # what only `make qualify` runs
     ALL = "all"
 
 
@@ -36,25 +41,31 @@ def without_case(nodeid: str) -> str:
 
 
 def choose(test: str, cases: Sequence[Case], tier: Tier, costs: Costs) -> Sequence[Case]:
-    """Return the cases that a tier runs. They include those of the earlier tiers."""
+    """Return the cases of a test that are in a tier."""
     cost_s = costs.get(test, 0.0)
-    if tier is Tier.ALL or test.startswith(ALWAYS) or cost_s == 0.0:
-        return cases
-    if cost_s is None:  # it needs a program that the measuring machine lacked, such as Go
-        return cases if tier is Tier.CI else []
-    if tier is Tier.QUICK:
-        return _sample(cases, int(QUICK_BUDGET_S / cost_s))
-    if test.startswith(WHOLE_IN_CI):
-        return cases
-    return _sample(cases, 0 if cost_s > CI_CASE_S_MAX else max(2, int(CI_BUDGET_S / cost_s)))
+    if cost_s == 0.0 or test.startswith(ALWAYS):
+        quick_count = ci_count = len(cases)
+    elif cost_s is None:  # it needs a program that the measuring machine lacked, such as Go
+        quick_count, ci_count = 0, len(cases)
+    else:
+        quick_count, ci_count = int(QUICK_BUDGET_S / cost_s), max(2, int(CI_BUDGET_S / cost_s))
+        if test.startswith(WHOLE_IN_CI):
+            ci_count = len(cases)
+        elif cost_s > CI_CASE_S_MAX:
+            ci_count = 0
+    low, high = {
+        Tier.QUICK: (0, quick_count),
+        Tier.CI: (quick_count, ci_count),
+        Tier.REST: (ci_count, len(cases)),
+        Tier.ALL: (0, len(cases)),
+    }[tier]
+    return [cases[position] for position in sorted(_spread(len(cases))[low:high])]
 
 
-def _sample(cases: Sequence[Case], count: int) -> Sequence[Case]:
-    """Return `count` cases. A larger sample includes each smaller one."""
-    if count >= len(cases):
-        return cases
-    order, last, parts = {0: None, len(cases) - 1: None}, len(cases) - 1, 2
+def _spread(count: int) -> list[int]:
+    """Return all positions: the first, the last, and then always the middles between them."""
+    order, parts = dict.fromkeys((0, count - 1)), 2
     while len(order) < count:
-        order |= dict.fromkeys(last * part // parts for part in range(1, parts, 2))
+        order |= dict.fromkeys((count - 1) * part // parts for part in range(1, parts, 2))
         parts *= 2
-    return [cases[position] for position in sorted(list(order)[:count])]
+    return list(order)

@@ -27,6 +27,7 @@ def parse() -> argparse.Namespace:
     add("--count", type=int, default=40, help="the number of mutants (default: 40)")
     add("--seed", type=int, default=random.randrange(10**6), help="repeat an earlier draw")
     add("--tests", nargs="+", default=["tests"], help="run only these folders or files")
+    add("--tier", help="run only the tests of this tier, such as quick or ci")
     add("--quick", action="store_true", help="run no simulator, and no test that starts a process")
     add("--jobs", type=int, default=os.cpu_count(), help="test modules to run at the same time")
     add("--time", type=float, default=math.inf, help="start no test module after so many seconds")
@@ -48,7 +49,10 @@ def main() -> None:
     if not mutants:
         return
     end_s, grace_s = started_s + options.time, options.timeout
-    hunt = Hunt(mutants, jobs=options.jobs, end_s=end_s, grace_s=grace_s, is_quick=options.quick)
+    words = [*OPTIONS, f"--tier={options.tier}"] if options.tier else OPTIONS
+    hunt = Hunt(
+        mutants, words, jobs=options.jobs, end_s=end_s, grace_s=grace_s, is_quick=options.quick
+    )
     # Below the checkout, tests still find earlier releases in the git history.
     (root / "build").mkdir(exist_ok=True)
     with tempfile.TemporaryDirectory(prefix="mutants-", dir=root / "build") as copy, chdir(copy):
@@ -57,7 +61,7 @@ def main() -> None:
         sys.path[0] = os.environ["PYTHONPATH"] = copy
         sys.dont_write_bytecode = False
         os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
-        if status := pytest.main([*OPTIONS, *options.tests], plugins=[hunt]):
+        if status := pytest.main([*words, *options.tests], plugins=[hunt]):
             sys.exit(status)
     counts = report(mutants, hunt)
     print(f"{counts} in {time.monotonic() - started_s:.0f} s with seed {options.seed}")

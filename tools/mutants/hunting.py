@@ -1,7 +1,8 @@
 """A pytest plugin that runs each mutant against the tests that reach it, until one fails.
 
 Each test module first runs without mutants, to record what its tests reach. Those that reach living
-mutants run again with all of these on, and only a failure is repeated with fewer of them. Survivors
+mutants run again with all of these on, and only a failure is repeated with fewer of them. Tests
+that start processes come last, when few mutants live, so they run at once with these on. Survivors
 therefore share one run of the suite. One of them can hide another, but a kill is always confirmed
 with the mutant alone.
 """
@@ -50,8 +51,17 @@ class Hunt:
     """The results are in shared memory, because several forks work on them."""
 
     def __init__(
-        self, mutants: list[Mutant], *, jobs: int, end_s: float, grace_s: float, is_quick: bool
+        self,
+        mutants: list[Mutant],
+        options: Sequence[str],
+        *,
+        jobs: int,
+        end_s: float,
+        grace_s: float,
+        is_quick: bool,
     ) -> None:
+        """`options` are those of pytest."""
+        self._options = options
         self._mutants, self._jobs, self._end_s = mutants, jobs, end_s
         self._grace_s, self._is_quick = grace_s, is_quick
         self.is_killed = FORK.Array("b", len(mutants))
@@ -114,7 +124,23 @@ class Hunt:
         items = [one for one in items if is_deferred[positions[one]] == self._has_processes]
         if not items or self._is_late():
             return
-        tests = sorted(self._survey(items), key=lambda test: test.duration_s)
+        if self._has_processes:
+            self._try_together(items)
+        else:
+            self._try_tests(sorted(self._survey(items), key=lambda test: test.duration_s))
+
+    def _try_together(self, items: list[pytest.Item]) -> None:
+        """Run expensive tests once, with all living mutants on. Survey only one that fails."""
+        count = len(self._mutants)
+        while items and (on := self._alive(range(count))):
+            timeouts_s = dict.fromkeys(items, _TIMEOUT_S)
+            passed, _ = forking.run(timeouts_s, count, on, has_processes=True)
+            for test in passed:
+                self._count_as_passed(test.reached)
+            self._try_tests(self._survey(items[len(passed) : len(passed) + 1]))
+            items = items[len(passed) + 1 :]
+
+    def _try_tests(self, tests: list[Test]) -> None:
         while tests := [test for test in tests if self._alive(test.reached)]:
             on = self._alive(frozenset().union(*(test.reached for test in tests)))
             passed_count = self._run(tests, on)
@@ -182,7 +208,8 @@ class Hunt:
 
     def _passes(self, folder: Path, on: list[int]) -> bool:
         items = [item for item in self._positions if _path(item).parent == folder]
-        command = [sys.executable, "-m", "pytest", "-x", *OPTIONS, *sorted(set(map(_path, items)))]
+        command = [sys.executable, "-m", "pytest", "-x", *self._options]
+        command += sorted(set(map(_path, items)))
         deferred = (item for item in items if self._is_deferred[self._positions[item]])
         command += [f"--deselect={item.nodeid}" for item in deferred]
         with forking.switches(len(self._mutants), on) as variables:

@@ -2,6 +2,7 @@
 
 import argparse
 import os
+import random
 import signal
 import subprocess
 import sys
@@ -46,6 +47,8 @@ def main(
             if options.prepare:
                 print("All prerequisites are present.")
                 return 0
+            print(f"The simulators begin at seed {options.seed}; --seed repeats that.")
+            environment["QUALIFY_SEED"] = str(options.seed)
             for stage in stages:
                 parts = [
                     replace(part, minutes=options.minutes or part.minutes)
@@ -66,6 +69,8 @@ def _parse(arguments: Sequence[str], names: Sequence[str]) -> argparse.Namespace
     parser = argparse.ArgumentParser(prog="python -m tools.qualify", description=__doc__)
     parser.add_argument("parts", nargs="*", metavar="PART", help=", ".join(names))
     parser.add_argument("--minutes", type=float, help="replace the budget of each part that runs")
+    drawn = random.randrange(10**5, 10**9)  # CI has the low seeds
+    parser.add_argument("--seed", type=int, default=drawn, help="the first seed (default: new)")
     parser.add_argument("--prepare", action="store_true", help="only check the prerequisites")
     parser.add_argument("--table", action="store_true", help="only print the table")
     options = parser.parse_args(arguments)

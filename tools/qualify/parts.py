@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 #: The first and the last of `VERSIONS` in the Makefile.
 OLDEST, NEWEST = "3.11", "3.14"
 #: The limit for the sum of the stages' budgets, on two cores.
-TOTAL_MINUTES_MAX = 155
+TOTAL_MINUTES_MAX = 160
 #: How long a campaign starts new rounds. The rest of its budget is for the last round.
 CAMPAIGN_S = 240
 
@@ -37,7 +37,8 @@ _REPORT = "-o junit_family=xunit1 --junitxml=$QUALIFY_REPORT"
 class Part:
     """A shell command that must succeed within its budget.
 
-    It runs in the project's root. `$QUALIFY_PYTHON` is the Python of the development environment.
+    It runs in the project's root. `$QUALIFY_PYTHON` is the Python of the development environment,
+    and `$QUALIFY_SEED` is the first of the seeds that were drawn for this run.
     """
 
     name: str
@@ -52,12 +53,9 @@ class Part:
     selection: tuple[str, ...] = ()
 
 
-def _suite(name: str, python: str, *, is_compiled: bool, has_slow: bool) -> Part:
-    marker = "not soak and not acceptance" + " and not slow" * (not has_slow)
-    options = f"PYTHON=python{python}" + " COMPILED=1" * is_compiled
-    command = f"make test {options} ARGS=\"{_REPORT} -m '{marker}'\""
-    minutes = (17 if has_slow else 12) if is_compiled else (18 if has_slow else 9)
-    return Part(name, minutes, command, skips=COMPILED_SKIPS if is_compiled else SKIPS)
+def _suite(name: str, minutes: float, python: str, options: str = "") -> Part:
+    command = f'make test PYTHON=python{python} {options} ARGS="{_REPORT}"'
+    return Part(name, minutes, command, skips=COMPILED_SKIPS if "COMPILED" in options else SKIPS)
 
 
 def _soak(
@@ -66,9 +64,8 @@ def _soak(
     *selection: str,
     jobs: int = 0,
     variables: str = "",
-    marker: str = "soak",
 ) -> Part:
-    arguments = shlex.join(["-m", marker, "-n", str(jobs), "--dist=worksteal", *selection])
+    arguments = shlex.join(["-m", "soak", "-n", str(jobs), "--dist=worksteal", *selection])
     pytest = f'"$QUALIFY_PYTHON" -m pytest {_REPORT} {arguments}'
     command = f"ETCDPY_SOAK_S={CAMPAIGN_S} {variables} {pytest}"
     return Part(name, minutes, command, selection=selection)
@@ -93,11 +90,22 @@ _ONE_CASE = "PYTEST_ADDOPTS='-p tests.one_case'"
 _PATRONI_TESTS = ("tests/acceptance/test_patroni.py", "tests/acceptance/test_v2_migration.py")
 _LIBRARY_TESTS = ("tests/acceptance/test_libraries.py",)
 _PUBLISHED_TESTS = ("tests/acceptance/test_published.py", "tests/acceptance/test_salt.py")
+#: Without the first directory on the PATH, `build/reference`, the tests find Debian 12's etcd.
+_WITH_ETCD_3_4 = Part(
+    "etcd-3.4",
+    5,
+    f'PATH=${{PATH#*:}} make test TIER=all REFERENCE=none ARGS="{_REPORT}'
+    " -m '(live or needs) and not etcd_3_4'\"",
+    skips={
+        **SKIPS,
+        "the real etcd is older than": "the case needs etcd 3.5",
+        "the real etcdutl is not on the PATH": "etcd 3.4 has none",
+    },
+)
 _NAMED_STAGES = (
     (
         Part("check", 7, "make check", count_pattern=r"no issues found in (\d+) source files"),
-        # CI runs the first 200 seeds.
-        _simulate("simulator", 7, "tests.simulation --first 200 --seeds 100", "seeds"),
+        _simulate("simulator", 7, "tests.simulation --first $QUALIFY_SEED --seeds 100", "seeds"),
         _simulate("mutants", 7, "tests.simulation.mutants", "mutants"),
     ),
     (
@@ -109,7 +117,6 @@ _NAMED_STAGES = (
             "tests/integration/test_upgrade.py",
             "tests/integration/test_upgrade_with_join.py",
             "tests/integration/test_upgrade_with_v2_load.py",
-            marker="",  # the quick cases too, so that this part covers every format
         ),
         _soak(
             "installation",
@@ -121,11 +128,14 @@ _NAMED_STAGES = (
         _soak("alerts", 6, "tests/server/monitoring/test_prometheus.py"),
     ),
     (Part("compatible", 10, "make compatible", count_pattern=r"^The tests of \w+: (\d+) passed"),),
-    # The slow tests run once on each Python and once in each build.
-    (_suite("pure-oldest", OLDEST, is_compiled=False, has_slow=True),),
-    (_suite("pure-newest", NEWEST, is_compiled=False, has_slow=False),),
-    (_suite("compiled-oldest", OLDEST, is_compiled=True, has_slow=False),),
-    (_suite("compiled-newest", NEWEST, is_compiled=True, has_slow=True),),
+    # All tiers run once in each build, and once on the oldest and the newest Python.
+    (_suite("pure-oldest", 18, OLDEST, "TIER=all"),),
+    (_suite("pure-3.12", 4, "3.12"),),
+    (_suite("pure-3.13", 4, "3.13"),),
+    (_suite("pure-newest", 4, NEWEST),),
+    (_suite("compiled-oldest", 8, OLDEST, "COMPILED=1"),),
+    (_suite("compiled-newest", 17, NEWEST, "COMPILED=1 TIER=all"),),
+    (_WITH_ETCD_3_4,),
     (
         _soak("cluster-faults", 7, "tests/integration/test_faults.py", jobs=2),
         _soak("storage-faults", 7, "tests/integration/storage/test_faults.py"),
@@ -173,7 +183,7 @@ _NAMED_STAGES = (
         _simulate(
             "whole-members",
             14,
-            "tests.simulation.whole --first 200 --enumerate --time 660",
+            "tests.simulation.whole --first $QUALIFY_SEED --enumerate --time 660",
             r"seeds, \d+ cases",
             niceness=19,
         ),
@@ -181,7 +191,7 @@ _NAMED_STAGES = (
     (
         _soak("console", 9, "tests/server/console", jobs=2, variables=_ONE_CASE),
         _soak("manual", 9, "tests/style", jobs=2),
-        _simulate("undo", 9, "tests.integration.undo --first 1000 --time 240", "seeds"),
+        _simulate("undo", 9, "tests.integration.undo --first $QUALIFY_SEED --time 240", "seeds"),
     ),
     # Alone, because it compares times. Repeating a long last case takes up to four minutes.
     (

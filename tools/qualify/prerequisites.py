@@ -15,7 +15,16 @@ _DEADLINE_S = 900
 _PROGRAMS = "build/qualify/programs"
 #: Directories that come first on the PATH of the probes and of the parts.
 PATH_FIRST = ("build/reference", f"{_PROGRAMS}/bin")
-_SUITES = ("pure-*", "compiled-*", "console", "manual", "deployments", "soak-*", "release")
+_SUITES = (
+    "pure-*",
+    "compiled-*",
+    "etcd-*",
+    "console",
+    "manual",
+    "deployments",
+    "soak-*",
+    "release",
+)
 _ALL_TESTS = (*_SUITES, "acceptance-*", "compatible")
 
 
@@ -87,8 +96,8 @@ PREREQUISITES = (
         "apt-get install etcd-server etcd-client, on Debian 12",
     ),
     _python("3.11", "*-oldest"),
-    _python("3.12"),
-    _python("3.13"),
+    _python("3.12", "*-3.12"),
+    _python("3.13", "*-3.13"),
     _python("3.14", "*-newest"),
     Prerequisite(
         "Prometheus",

@@ -1,10 +1,10 @@
 """The request handler of the keys API. Each listener has its own.
 
 Nearly every request passes through here, so this module puts speed before style;
-tests/http/measure.py measures each step. It only coordinates: `plans` or `raw` parses a request,
-`auth.access` authorizes it, and the member executes it. A read gets its response immediately, a
-write or a quorum read gets it from a callback, and a watch lasts until either side ends it. Only
-slow work gets a task: a long form, a password check or a large listing.
+benchmarks/steps/v2_request.py measures each step. It only coordinates: `plans` or `raw` parses a
+request, `auth.access` authorizes it, and the member executes it. A read gets its response
+immediately, a write or a quorum read gets it from a callback, and a watch lasts until either side
+ends it. Only slow work gets a task: a long form, a password check or a large listing.
 Source: spec/v2/keys.md, spec/v2/watch.md section 5.
 """
 

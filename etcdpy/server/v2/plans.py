@@ -214,7 +214,7 @@ class KeysRenderer:
         """Encode a success response with the default framing, as a faster `wire.encode_parts`.
 
         `date` is a Date header line. This is five times as fast as the general path
-        (tests/http/measure.py).
+        (benchmarks/steps/v2_request.py).
         """
         if raft is not self._raft or date is not self._date:
             self._raft, self._date = raft, date

@@ -24,7 +24,7 @@ from tests.harness.ports import free_port
 from tests.harness.process import wait_until
 from tests.harness.secure import Files
 from tests.http.backend import TreeBackend
-from tests.http.measure import enable_auth
+from benchmarks.steps.v2_request import enable_auth
 from tests.http.usage.metered import connect_v2
 
 ME = Client("address", b"127.0.0.1")

@@ -6,7 +6,7 @@ import re
 import subprocess
 import sys
 from datetime import timedelta
-from functools import reduce
+from functools import cache, reduce
 from pathlib import Path
 from random import Random
 
@@ -17,9 +17,6 @@ from etcdpy.server.settings.renamed import SETTINGS
 from tests.harness.process import ROOT
 from tests.harness.releases import PREVIOUS, read_released, unpack_release
 
-#: The fields that the previous release does not have.
-ADDED = ()
-ROWS = [row for row in SETTINGS.values() if row.name not in ADDED]
 URL = "http://127.0.0.1:1"
 #: Values by the name of their type. Each is also given to settings of other types.
 TEXTS = {
@@ -56,21 +53,21 @@ def cases_of(pairs, random):
     ]
 
 
-def generated_cases(rows):
-    random = Random(0)
+def generated_cases(rows, seed):
+    random = Random(seed)
 
     def fitting(row):
         return row, random.choice(TEXTS.get(row.value_type.name, ALL_TEXTS))
 
     for row in rows:
         yield from cases_of([(row, random.choice(ALL_TEXTS))], random)
-        others = random.sample(ROWS, random.randrange(4))
+        others = random.sample(rows, random.randrange(4))
         yield from cases_of([*map(fitting, (row, *others))], random)
 
 
-def differences(cases, directory):
+def differences(cases, added, directory):
     def outcomes(sources):
-        command = [sys.executable, "-P", Path(__file__).with_name("outcomes.py"), *ADDED]
+        command = [sys.executable, "-P", Path(__file__).with_name("outcomes.py"), *added]
         environment = {**os.environ, "PYTHONPATH": str(sources), "PYTHONHASHSEED": "0"}
         given = json.dumps(cases).encode()
         output = subprocess.check_output(command, input=given, cwd=directory, env=environment)
@@ -81,7 +78,18 @@ def differences(cases, directory):
     return [(case, before, now) for case, before, now in rows if before != now]
 
 
-@pytest.mark.parametrize("rows", [ROWS[::4], ROWS * 10])
-def test_settings_and_errors_are_those_of_the_previous_release(rows, tmp_path):
-    example = file_case(read_released(PREVIOUS, "config.example.yml"))
-    assert differences([example, *generated_cases(rows)], tmp_path)[:3] == []
+@cache
+def list_previous_settings():
+    code = "from etcdpy.server.settings.renamed import SETTINGS; print(*SETTINGS)"
+    command = [sys.executable, "-c", code]
+    return subprocess.check_output(command, cwd=unpack_release(PREVIOUS), text=True).split()
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_settings_and_errors_are_those_of_the_previous_release(seed, tmp_path):
+    example, names = read_released(PREVIOUS, "config.example.yml"), list_previous_settings()
+    rows = [row for name, row in SETTINGS.items() if name in names]
+    assert len(rows) == len(names)
+    added = [row.name for row in SETTINGS.values() if row not in rows]
+    cases = [file_case(example), *generated_cases(rows * 2, seed)]
+    assert differences(cases, added, tmp_path)[:3] == []

@@ -1,4 +1,4 @@
-"""The instructions that accounting adds to a request: `python -m tests.http.usage.measure`.
+"""The instructions that accounting adds to a request: `python -m benchmarks.steps.usage`.
 
 It needs valgrind. The requests have no socket, log or Raft, so the share of a real request is
 smaller than the one printed.
@@ -14,13 +14,13 @@ from collections.abc import Callable
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+from benchmarks.steps.v2_request import GET, PUT, VALUE
 from etcdpy.http.http2 import frames
 from etcdpy.http.http2.hpack import literal
 from etcdpy.http.usage.prefixes import Prefix
 from etcdpy.http.usage.usage import Usage
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.http.backend import TreeBackend
-from tests.http.measure import GET, PUT, VALUE
 from tests.http.usage.metered import ME, MeteredCaller, connect_v2
 
 #: The requests between two ticks, as on a member that serves 10,000 a second.
@@ -99,7 +99,7 @@ def main(cases: list[str]) -> None:
     with TemporaryDirectory() as folder:
         command = ["valgrind", "-q", "--tool=callgrind", "--dump-before=getppid"]
         command += [f"--callgrind-out-file={folder}/out", sys.executable]
-        command += ["-m", "tests.http.usage.measure", "--serve", *cases]
+        command += ["-m", "benchmarks.steps.usage", "--serve", *cases]
         subprocess.run(command, env=os.environ | {"PYTHONHASHSEED": "0"}, check=True)
         for number, case in enumerate(cases):
             dumps = (Path(folder, f"out.{4 * number + step}").read_text() for step in (2, 4))

@@ -1,4 +1,4 @@
-"""Measures the state machine's operations: `python -m tests.mvcc.measure [KEYS]`."""
+"""Measures the state machine's operations: `python -m benchmarks.steps.mvcc [KEYS]`."""
 
 import sys
 import time

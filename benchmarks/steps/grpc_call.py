@@ -1,4 +1,4 @@
-"""Measures the cost of a gRPC call without a socket: `python -m tests.http.grpc.measure`.
+"""Measures the cost of a gRPC call without a socket: `python -m benchmarks.steps.grpc_call`.
 
 It reports CPU time, which a busy machine affects less. That covers frames, headers, message and
 response, but no service. It also reports the memory of an idle client.
@@ -59,7 +59,7 @@ def idle_bytes() -> tuple[float, float]:
     servers = []
     for _ in range(IDLE_COUNT):
         client = clients[0]
-        servers.append(type(client.server)(client.server._server, client.server.info))
+        servers.append(type(client.server)(client.server._server, client.server.info))  # noqa: SLF001
     connection = (tracemalloc.get_traced_memory()[0] - before) / IDLE_COUNT
     client = clients[1]
     streams = [client.begin(CHAT) for _ in range(IDLE_COUNT)]

@@ -1,4 +1,4 @@
-"""Measures the cost of a v2 request between socket and tree: `python -m tests.http.measure`.
+"""Measures a v2 request between socket and tree: `python -m benchmarks.steps.v2_request`.
 
 It reports CPU time, which a busy machine affects less. The costs quoted in comments in etcdpy/http
 come from here.

@@ -1,4 +1,4 @@
-"""Measures the tree's hot operations: `python -m tests.tree.measure`.
+"""Measures the tree's hot operations: `python -m benchmarks.steps.tree`.
 
 It reports CPU time, which a busy machine affects less than wall time. The costs quoted in the
 comments of `etcdpy/tree` come from here.

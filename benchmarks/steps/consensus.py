@@ -1,4 +1,4 @@
-"""Measures the cost of an entry from `propose` to `apply`: `python -m tests.consensus.measure`.
+"""Measures the cost of an entry from `propose` to `apply`: `python -m benchmarks.steps.consensus`.
 
 `driver` is the wall time of a complete member, with its event loop, its writer and real files.
 `leader` and `follower` are CPU times for three members in one thread, from the batch of proposals
