@@ -37,12 +37,13 @@ def _connect(module: str) -> "_socket.socket | None":
 
 def _run_forked(module: str, arguments: list[str]) -> None:
     """Return only if the template cannot run the command. Raises: OSError."""
-    is_ignoring = _signal.SIG_IGN in map(_signal.getsignal, _FORWARDED[:2])
-    if is_ignoring or any(map(os.isatty, range(3))) or (channel := _connect(module)) is None:
+    if any(map(os.isatty, range(3))) or (channel := _connect(module)) is None:
         return
     umask = os.umask(0)
     os.umask(umask)
-    request = marshal.dumps((find_context(), arguments, dict(os.environ), os.getcwd(), umask))
+    ignored = [one for one in _FORWARDED if _signal.getsignal(one) == _signal.SIG_IGN]
+    inherited = (dict(os.environ), os.getcwd(), umask, ignored)
+    request = marshal.dumps((find_context(), arguments, *inherited))
     streams = b"".join(number.to_bytes(4, sys.byteorder) for number in range(3))
     channel.sendmsg([request], [(_socket.SOL_SOCKET, _socket.SCM_RIGHTS, streams)])
     if not (pid := int(channel.recv(32))):

@@ -52,7 +52,7 @@ def _reap(*_: object) -> None:
 def supervise(channel: socket.socket) -> None:
     """Return only in the command's process, which has what it would inherit from the launcher."""
     request, streams, _, _ = socket.recv_fds(channel, REQUEST_BYTES_MAX, 3)
-    context, arguments, variables, directory, umask = marshal.loads(request)
+    context, arguments, variables, directory, umask, ignored = marshal.loads(request)
     if context != find_context():
         channel.send(b"0")
         os._exit(0)
@@ -80,6 +80,8 @@ def supervise(channel: socket.socket) -> None:
         setattr(sys, f"__{name}__", new)
     os.chdir(directory)
     os.umask(umask)
+    for number in ignored:
+        signal.signal(number, signal.SIG_IGN)
     os.environ.clear()
     os.environ.update(variables)
     sys.argv[1:] = arguments

@@ -27,9 +27,9 @@ def test_a_signal_for_the_launcher_ends_the_fork(number):
         words = [f"--endpoints=127.0.0.1:{silent.getsockname()[1]}", "--dial-timeout=1h"]
         command = [*ETCDCTL, *words, "--command-timeout=1h", "get", "a"]
         with subprocess.Popen(command) as launcher, silent.accept()[0] as connection:
-            assert not psutil.Process(launcher.pid).net_connections()
+            is_forked = not psutil.Process(launcher.pid).net_connections()
             launcher.send_signal(number)
             connection.settimeout(DEADLINE_S)
             while connection.recv(1024):
                 pass
-        assert launcher.returncode == -number
+        assert (is_forked, launcher.returncode) == (True, -number)

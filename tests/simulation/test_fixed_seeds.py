@@ -3,7 +3,10 @@
 import pytest
 
 from tests.simulation.campaign import Job, do
+from tests.simulation.directed import busy_engine
+from tests.simulation.mutants.hunt import random_plan
 from tests.simulation.plan import ACTIONS_MIN
+from tests.simulation.run import run
 from tests.simulation.whole.launch import find_violation
 
 
@@ -15,3 +18,12 @@ def test_a_seed_of_the_cores_that_once_failed(seed):
 @pytest.mark.parametrize("seed", [29, 50, 179, 277, 316, 574, 91007])
 def test_a_seed_of_whole_members_that_once_failed(seed):
     assert not find_violation(str(seed))
+
+
+@pytest.mark.parametrize(
+    ("plan", "seed"),
+    [*((random_plan, seed) for seed in (0, 2, 3, 4, 15, 34)), (busy_engine, 1), (busy_engine, 3)],
+    ids=lambda value: getattr(value, "__name__", value),
+)
+def test_a_plan_that_is_the_first_to_catch_a_defect_of_make_mutants(plan, seed):
+    assert run(plan(seed)).violation is None

@@ -39,7 +39,8 @@ OTHER_FLAGS = {
     *("no-block", "now"),  # of systemctl
     "slurpfile",  # of jq
     "enumerate",  # of `make simulate`
-    *("seed", "quick", "tests"),  # of `make mutants`
+    *("seed", "quick", "tests", "tier"),  # of `make mutants`
+    "stall-members",  # of `make test`
     *("against", "allowed", "candidate"),  # of `make compatible`
     *("minutes", "prepare", "table"),  # of `make qualify`
     *("build", "for", "from-literal", "replicas", "rm", "wait"),  # kubectl and docker compose

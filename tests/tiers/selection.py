@@ -15,16 +15,32 @@ Case = TypeVar("Case")
 #: A case that costs less runs in every tier, and so does a test that has not been measured yet.
 FREE_S = 0.04
 QUICK_BUDGET_S = 0.15
-CI_BUDGET_S = 6.0
+CI_BUDGET_S = 4.0
 #: However long they take, CI runs a test's first and last cases, unless one costs more than this.
-CI_CASE_S_MAX = 20.0
+CI_CASE_S_MAX = 12.0
 
 #: The tests that `make test` runs whole, whatever they cost, because they protect the guarantees.
-ALWAYS = ("tests/integration/test_guarantees.py::",)
+ALWAYS = tuple(
+    f"tests/{test}"
+    for test in (
+        "cluster/apply/test_write_queue.py::test_overload_neither_delays_a_bystander",
+        "integration/test_failover.py::test_a_leader_that_is_killed_is_replaced_at_once",
+        "integration/test_guarantees.py::",
+        "integration/test_upgrade_with_join.py::test_both_releases_repair_each_other",
+        "server/backup/shipping/test_faults.py::test_a_hung_target_blocks_neither_clients",
+        "server/healing/test_replacement.py::test_a_damaged_log_is_kept_until_a_quorum",
+        "server/healing/test_replacement.py::test_an_empty_disk_is_replaced_and_recorded",
+        "server/restore/continuous/test_restoring.py::test_every_point_in_time_can_be_restored",
+        "server/restore/test_from_snapshot_file.py::test_a_database_of_etcd_is_restored",
+        "tree/test_state_machine.py::test_tree_agrees_with_naive_model",
+    )
+)
 #: The tests that CI runs whole. Their cases are not a sweep: each was written for another bug.
 WHOLE_IN_CI = (
     "tests/simulation/whole/test_whole.py::test_directed_scenario",
+    "tests/simulation/test_directed.py::",
     "tests/simulation/test_fixed_seeds.py::",
+    "tests/store/",  # a crash point or a flipped byte that is left out may lose data
     "tests/integration/undo/test_seeds.py::",
 )
 

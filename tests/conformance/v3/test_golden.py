@@ -143,7 +143,7 @@ def test_a_cluster_member_matches_the_recordings(
     A leader serves requests like a single member, and a follower forwards all requests of one kind
     in the same way. `test_tls_auth` replays some on a follower with TLS and authentication.
     """
-    with Cluster(Kind.ETCDPY, tmp_path, 3, *setting.flags) as cluster:
+    with Cluster(Kind.ETCDPY, tmp_path, 3, *setting.flags, steady=False) as cluster:
         leader = start(cluster).leader()
         member = leader if part == "leader" else cluster.followers()[0]
         names = [name for name in setting.names if name not in SINGLE_MEMBER_ONLY][::stride]
