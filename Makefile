@@ -16,9 +16,10 @@
 PYTHON ?= python3
 TIER ?= quick
 # Tests of processes spend over half their time waiting, so it takes three workers to keep a core
-# busy. Quick and soak tests wait less. Each worker collects all tests, so more than 16 gain nothing.
-JOBS_PER_CORE := $(if $(filter soak,$(MAKECMDGOALS))$(filter quick,$(TIER)),2,3)
-JOBS ?= $(shell jobs=$$(( $$(nproc) * $(JOBS_PER_CORE) )); echo $$(( jobs < 16 ? jobs : 16 )))
+# busy. Soak tests wait less, and quick ones hardly. Each worker collects all tests, so more than 16
+# gain nothing.
+JOBS_FORMULA := $(if $(filter test-quick,$(MAKECMDGOALS:%=%-$(TIER))),+ 1,* $(if $(filter soak,$(MAKECMDGOALS)),2,3))
+JOBS ?= $(shell jobs=$$(( $$(nproc) $(JOBS_FORMULA) )); echo $$(( jobs < 16 ? jobs : 16 )))
 ARGS ?=
 # Some tests run make themselves, and must not inherit the arguments of `make test`.
 unexport ARGS TIER

@@ -10,6 +10,7 @@ import signal
 from collections import defaultdict
 from collections.abc import Generator, Iterator
 from contextlib import suppress
+from functools import partial
 from importlib import import_module
 from pathlib import Path
 from unittest import mock
@@ -144,7 +145,10 @@ def _split_assert_rewriting(session: pytest.Session) -> None:
     worker = getattr(session.config, "workerinput", None)
     if worker and session.config.args_source is pytest.Config.ArgsSource.TESTPATHS:
         number, count = int(worker["workerid"].removeprefix("gw")), worker["workercount"]
-        paths = sorted(TESTS.rglob("test_*.py"))
+        is_ignored = partial(session.config.hook.pytest_ignore_collect, config=session.config)
+        paths = sorted(
+            one for one in TESTS.rglob("test_*.py") if not is_ignored(collection_path=one)
+        )
         first = len(paths) * number // count
         for path in paths[first:] + paths[:first]:
             with suppress(Exception, pytest.skip.Exception):  # collection reports the error

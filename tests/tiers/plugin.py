@@ -1,7 +1,10 @@
 """The pytest options `--tier` and `--measure`. Without a tier, pytest runs every test."""
 
 import os
+import re
 from collections import defaultdict
+from functools import cache
+from pathlib import Path
 
 import pytest
 
@@ -10,6 +13,7 @@ from tests.tiers.measuring import Meter, Recorder
 from tests.tiers.selection import Tier, choose, without_case
 
 _OUTSIDE = ("soak", "acceptance")
+_read_costs = cache(costs.read)
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -26,11 +30,25 @@ def pytest_configure(config: pytest.Config) -> None:
             config.pluginmanager.register(Recorder())
 
 
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    """Spare the workers of `make test` the import of a module in which they would run nothing."""
+    if config.getoption("tier") is not Tier.QUICK or not collection_path.match("test_*.py"):
+        return None
+    module = collection_path.relative_to(config.rootpath)
+    if module.is_relative_to("tests/acceptance"):
+        return True
+    # A class has no cost of its own, so its module is imported.
+    names = re.findall(r"^(?:\w+ )*((?:test_|Test)\w+)", collection_path.read_text(), re.MULTILINE)
+    tests = [f"{module}::{name}" for name in names]
+    is_needed = not tests or any(choose(one, [None], Tier.QUICK, _read_costs()) for one in tests)
+    return None if is_needed else True
+
+
 @pytest.hookimpl(tryfirst=True)  # before -k and -m, which must not change the samples
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     if (tier := config.getoption("tier")) is None:
         return
-    tests, measured = defaultdict(list), costs.read()
+    tests, measured = defaultdict(list), _read_costs()
     for item in items:
         if not any(map(item.get_closest_marker, _OUTSIDE)):
             # Our cases are sampled apart from the real etcd's, so that they cannot be crowded out.

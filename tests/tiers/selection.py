@@ -14,7 +14,7 @@ Case = TypeVar("Case")
 
 #: A case that costs less runs in every tier, and so does a test that has not been measured yet.
 FREE_S = 0.04
-QUICK_BUDGET_S = 0.15
+QUICK_BUDGET_S = 0.12
 CI_BUDGET_S = 4.0
 #: However long they take, CI runs a test's first and last cases, unless one costs more than this.
 CI_CASE_S_MAX = 12.0
@@ -28,8 +28,9 @@ ALWAYS = tuple(
         "integration/test_guarantees.py::",
         "integration/test_upgrade_with_join.py::test_both_releases_repair_each_other",
         "server/backup/shipping/test_faults.py::test_a_hung_target_blocks_neither_clients",
-        "server/healing/test_replacement.py::test_a_damaged_log_is_kept_until_a_quorum",
-        "server/healing/test_replacement.py::test_an_empty_disk_is_replaced_and_recorded",
+        "server/healing/test_roles.py::test_a_wiped_voter_gets_its_seat_back_beside_a_standby",
+        "server/healing/test_two_histories.py::test_a_damaged_member_does_not_join_a_cluster",
+        "server/v3/watch/test_invariants.py::test_every_watch_gets_its_events_in_order",
         "server/restore/continuous/test_restoring.py::test_every_point_in_time_can_be_restored",
         "server/restore/test_from_snapshot_file.py::test_a_database_of_etcd_is_restored",
         "tree/test_state_machine.py::test_tree_agrees_with_naive_model",

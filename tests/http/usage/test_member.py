@@ -14,6 +14,7 @@ import pytest
 from websockets.sync.client import connect as connect_websocket
 
 import etcdpy
+from benchmarks.steps.v2_request import enable_auth
 from etcdpy.http.usage.clients import Client
 from etcdpy.http.usage.summary import Counts, Snapshot
 from etcdpy.http.usage.usage import Usage
@@ -24,7 +25,6 @@ from tests.harness.ports import free_port
 from tests.harness.process import wait_until
 from tests.harness.secure import Files
 from tests.http.backend import TreeBackend
-from benchmarks.steps.v2_request import enable_auth
 from tests.http.usage.metered import connect_v2
 
 ME = Client("address", b"127.0.0.1")
