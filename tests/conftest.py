@@ -9,7 +9,7 @@ import os
 import signal
 from collections import defaultdict
 from collections.abc import Generator, Iterator
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from functools import partial
 from importlib import import_module
 from pathlib import Path
@@ -23,6 +23,7 @@ from etcdpy.base.balances import UNBALANCED
 from etcdpy.base.logs import LogHandler
 from etcdpy.base.system.garbage_collector import gc_paused
 from etcdpy.base.system.process import is_compiled
+from tools.mutants.switch import VARIABLE as MUTANT_SWITCHES
 
 TESTS = Path(__file__).parent
 # Failed asserts in helper modules should show their values, as those in tests do.
@@ -86,7 +87,8 @@ def pytest_configure(config: pytest.Config) -> None:
 
 @pytest.fixture(scope="session", autouse=True)
 def command_templates() -> Iterator[None]:
-    with commands.serving():
+    """`make mutants` does without, because it must see which tests start a process."""
+    with nullcontext() if MUTANT_SWITCHES in os.environ else commands.serving():
         yield
 
 
