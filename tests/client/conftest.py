@@ -44,7 +44,9 @@ def connect(request):
 
 
 @pytest.fixture
-def client(server, connect):
+def client(server, connect, monkeypatch):
+    """Its first health check outlasts a stall, after which a new client would give up."""
+    monkeypatch.setattr("etcdpy.client.core.aio.RESPONSE_TIMEOUT_S", DEADLINE_S)
     return connect(server.client_url, timeout=DEADLINE_S)
 
 
