@@ -19,6 +19,7 @@ import pytest
 
 from tests.harness.deadlines import DEADLINE_S
 from tests.harness.originals import find_original
+from tests.harness.patient_etcdctl import PATIENT_FLAGS
 from tests.harness.process import Kind, Launcher, Member, tied_to_parent, wait_until
 from tests.harness.reference import Trait, lacks
 
@@ -37,7 +38,7 @@ class Outcome:
 class Ctl:
     """Runs etcdctl against one member. With `--no-sync` in `options`, it contacts no other."""
 
-    program: Sequence[str] = (str(ETCDCTL),)
+    program: Sequence[str] = (str(ETCDCTL), *PATIENT_FLAGS["2"])
 
     def __init__(self, member: Member, *options: str) -> None:
         self.member = member

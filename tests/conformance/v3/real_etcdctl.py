@@ -5,6 +5,7 @@ import subprocess
 
 from tests.harness.deadlines import DEADLINE_S
 from tests.harness.originals import find_original
+from tests.harness.patient_etcdctl import PATIENT_FLAGS
 from tests.harness.process import Member
 
 ETCDCTL = find_original("etcdctl")
@@ -15,7 +16,7 @@ def ctl(member: Member, *arguments: str, stdin: str = "") -> str:
     assert ETCDCTL is not None
     kept = {name: value for name, value in os.environ.items() if not name.startswith("ETCD")}
     result = subprocess.run(
-        [ETCDCTL, "--endpoints", member.client_url, *arguments],
+        [ETCDCTL, *PATIENT_FLAGS["3"], "--endpoints", member.client_url, *arguments],
         env={**kept, "ETCDCTL_API": "3"},
         input=stdin,
         stdout=subprocess.PIPE,
