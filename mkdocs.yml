@@ -87,6 +87,7 @@ nav:
       - runbooks/memory.md
       - runbooks/certificates.md
       - runbooks/reset-root-password.md
+      - runbooks/lost-folder.md
       - runbooks/backup-target.md
   - Reference:
       - reference/guarantees.md

@@ -51,6 +51,7 @@ Commands:
   play                         Start three members, and a web page to watch and break them.
   init FOLDER ADDRESS...       Write the certificates, secrets and settings of a secure cluster.
   install FOLDER               Install one machine's folder from init as a systemd service.
+  uninstall                    Remove that service and its secrets from a retired machine.
   run FOLDER                   Start the member of such a folder, without root or systemd.
   snapshot restore FILE        Create a data directory from a file of `etcdctl snapshot save`.
   import SOURCE                Create a data directory from etcd's directory, snapshot or cluster.
@@ -98,6 +99,7 @@ _OFFLINE_COMMANDS = {
     "restore": "restore.continuous_command:COMMAND",
     "run": "init.in_place:COMMAND",
     "salvage": "salvage.command:COMMAND",
+    "uninstall": "init.uninstall:COMMAND",
     "verify": "verify.command:COMMAND",
 }
 

@@ -66,7 +66,8 @@ def run(command: Command, words: Sequence[str], load: LoadConfig) -> int:
 
 def render_help(command: Command) -> str:
     """Return the text for `--help`."""
-    lines = [f"Usage:\n  etcdpy {command.name} {command.argument_name} [flags]\n", command.about]
+    words = " ".join(filter(None, (command.name, command.argument_name)))
+    lines = [f"Usage:\n  etcdpy {words} [flags]\n", command.about]
     lines.append("\nFlags:")
     for flag in command.flags:
         short = f"-{flag.shorthand}, " if flag.shorthand else ""
@@ -98,6 +99,8 @@ def _parse(command: Command, words: list[str], load: LoadConfig) -> Invocation:
     count = len(command.argument_name.split())
     if command.argument_name.endswith("...]"):
         count = max(count - 1, len(arguments))
+    if not count and arguments:
+        raise UsageError(f"{command.name} takes no argument, but got {' '.join(arguments)}")
     if len(arguments) != count or not all(arguments):
         needed = "one argument" if count == 1 else f"{count} arguments"
         found = f", but got {len(arguments)}: {' '.join(arguments)}" if len(arguments) > 1 else ""
@@ -105,7 +108,7 @@ def _parse(command: Command, words: list[str], load: LoadConfig) -> Invocation:
             found = ", but an empty one was given"
         raise UsageError(f"{command.name} needs {needed}, {command.argument_name}{found}")
     values = {flag.name: options.value(flag.name) for flag in command.flags}
-    return Invocation(arguments[0], values, lambda: load(line), arguments[1:])
+    return Invocation("".join(arguments[:1]), values, lambda: load(line), arguments[1:])
 
 
 def _read_member_flags(words: list[str]) -> tuple[list[str], CommandLine]:

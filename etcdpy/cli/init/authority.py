@@ -15,7 +15,7 @@ from etcdpy.base.manual import MANUAL
 from etcdpy.cli.init.files import PUBLIC, write_file
 from etcdpy.http.tls.issuing import Issuer, Key, Validity, encode_certificate, encode_key, new_key
 
-CA_DAYS, CERTIFICATE_DAYS = 3650, 365
+CA_DAYS: Final = 3650
 #: A certificate begins this early, because a machine's clock may be behind.
 _SKEW: Final = timedelta(days=1)
 #: When the alert on expiring certificates fires.
@@ -34,16 +34,18 @@ def create_authority(folder: Path) -> None:
 class Authority:
     """Issues the certificates that are missing, and with `is_renewal` all of them."""
 
-    def __init__(self, folder: Path, *, is_renewal: bool) -> None:
-        """Raises: ConfigError, OSError."""
-        key, path = _read_key(folder / "ca-key.pem"), folder / "ca.pem"
+    def __init__(self, folder: Path, *, is_renewal: bool, days: int = 0) -> None:
+        """A certificate lasts `days`, or else as long as the CA. Raises: ConfigError, OSError."""
+        key, path = read_key(folder / "ca-key.pem"), folder / "ca.pem"
         # While a CA is being rotated, the file has the old one too.
-        own = [one for one in _read_certificates(path) if one.public_key() == key.public_key()]
+        own = [one for one in read_certificates(path) if one.public_key() == key.public_key()]
         if not own:
             raise ConfigError(f"{folder}/ca-key.pem is not the key of {path}; restore both files")
         self._issuer = Issuer(max(own, key=lambda one: one.not_valid_after_utc), key)
         self._is_renewal = is_renewal
         self._end = self._issuer.certificate.not_valid_after_utc
+        #: When the certificates end that are issued now.
+        self.end = min(self._end, _validity(days).end) if days else self._end
         if is_renewal and self._end < datetime.now(UTC) + _SOON:
             raise ConfigError(
                 f"the CA in {path} ends on {self._end:%Y-%m-%d}, so its certificates would too;"
@@ -52,24 +54,29 @@ class Authority:
         #: The certificates that were left as they are, although they expire soon.
         self.expiring: list[Path] = []
 
-    def certify(self, path: Path, common_name: str, hosts: Sequence[str] = ()) -> None:
+    def certify(
+        self, path: Path, common_name: str, hosts: Sequence[str] = (), required: Sequence[str] = ()
+    ) -> None:
         """Provide the certificate `path` and its key. A renewal keeps the key and all names.
 
+        A certificate that lacks one of the `required` hosts is renewed too.
         Raises: ConfigError, OSError.
         """
         key = _read_or_create_key(path.with_name(f"{path.stem}-key.pem"))
         if path.exists():
-            old = _read_certificates(path)[0]
-            if not self._is_renewal and old.public_key() == key.public_key():
+            old = read_certificates(path)[0]
+            is_fit = old.public_key() == key.public_key() and {*required} <= {
+                *_list_served_hosts(old)
+            }
+            if is_fit and not self._is_renewal:
                 if old.not_valid_after_utc < datetime.now(UTC) + _SOON:
                     self.expiring.append(path)
                 return
             for attribute in old.subject.get_attributes_for_oid(NameOID.COMMON_NAME):
                 common_name = str(attribute.value)
             hosts = [*hosts, *_list_served_hosts(old)]
-        start, end = _validity(CERTIFICATE_DAYS)
-        start = min(start, self._end)  # if the CA has expired, the handshakes say so
-        new = self._issuer.issue(common_name, key, Validity(start, min(end, self._end)), hosts)
+        start = min(datetime.now(UTC) - _SKEW, self.end)  # if the CA has expired, handshakes say so
+        new = self._issuer.issue(common_name, key, Validity(start, self.end), [*hosts, *required])
         write_file(path, encode_certificate(new), PUBLIC)
 
 
@@ -93,10 +100,11 @@ def _validity(days: int) -> Validity:
 def _read_or_create_key(path: Path) -> Key:
     if not path.exists():
         write_file(path, encode_key(new_key()))
-    return _read_key(path)
+    return read_key(path)
 
 
-def _read_key(path: Path) -> Key:
+def read_key(path: Path) -> Key:
+    """Return the private key in a file. Raises: ConfigError, OSError."""
     try:
         key = load_pem_private_key(path.read_bytes(), None)
     except (ValueError, TypeError, UnsupportedAlgorithm):
@@ -106,7 +114,8 @@ def _read_key(path: Path) -> Key:
     return key
 
 
-def _read_certificates(path: Path) -> list[x509.Certificate]:
+def read_certificates(path: Path) -> list[x509.Certificate]:
+    """Return the certificates in a file. Raises: ConfigError, OSError."""
     try:
         return x509.load_pem_x509_certificates(path.read_bytes())
     except ValueError:

@@ -1,15 +1,17 @@
 """Brings a cluster's folder up to date with its plan."""
 
 import secrets
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
 
 from etcdpy.base.errors import ConfigError
-from etcdpy.cli.init import templates
+from etcdpy.base.manual import MANUAL
+from etcdpy.cli.init import templates, variables
 from etcdpy.cli.init.authority import Authority, create_authority
-from etcdpy.cli.init.files import PRIVATE, PUBLIC, update_file, write_file
+from etcdpy.cli.init.files import PRIVATE, PUBLIC, keep_previous, read_text, update_file, write_file
 from etcdpy.cli.init.plan import Plan
+from etcdpy.cli.init.shared_settings import SHARED, Shared
 from etcdpy.http.tls.issuing import LOOPBACK
 from etcdpy.server.credentials.secret_files import read_root_password
 
@@ -25,7 +27,9 @@ class Changes(NamedTuple):
     notes: list[str]
 
 
-def write_cluster(folder: Path, plan: Plan, clients: Sequence[str], *, is_renewal: bool) -> Changes:
+def write_cluster(
+    folder: Path, plan: Plan, settings: Shared, clients: Sequence[str], *, is_renewal: bool
+) -> Changes:
     """Write what is missing or outdated in an existing folder. Raises: ConfigError, OSError."""
     names = [name for name in _SECRET_BYTES if plan.has_root_password or name != "root-password"]
     if not plan.has_secrets:
@@ -40,12 +44,14 @@ def write_cluster(folder: Path, plan: Plan, clients: Sequence[str], *, is_renewa
     password = read_root_password(str(folder / "root-password") if plan.has_root_password else "")
     if password and (folder / "root-password").read_bytes() != f"{password}\n".encode():
         write_file(folder / "root-password", f"{password}\n".encode())  # as a shell can read it
-    authority = Authority(folder, is_renewal=is_renewal)
+    authority = Authority(folder, is_renewal=is_renewal, days=plan.days)
+    if not (folder / SHARED).exists() or read_text(folder / SHARED) != settings.text:
+        write_file(folder / SHARED, settings.text.encode(errors="surrogateescape"))
     plan.model_copy(update={"has_secrets": True}).save(folder)
 
     known = {path.name.removesuffix("-key.pem") for path in folder.glob("*-key.pem")} - {"ca"}
     admin = ["root"] if plan.requires_client_certificates else []
-    changes = Changes([], [], [])
+    changes = Changes([], [], [*settings.notes, *_keep_replaced_password(folder, plan)])
     for name in sorted({*known, *clients, *admin}):
         before = _read_files(folder)
         authority.certify(folder / f"{name}.pem", name)
@@ -54,7 +60,10 @@ def write_cluster(folder: Path, plan: Plan, clients: Sequence[str], *, is_renewa
     shared = ["ca.pem", *names, *(("root.pem", "root-key.pem") if admin else ())]
     for address in plan.machines:
         before = _read_files(folder / address)
-        changes.notes.extend(_write_machine(folder, plan, address, authority, shared))
+        _write_credentials(folder, plan, address, authority, shared)
+        changes.notes.extend(
+            _write_settings(folder / address, plan, variables.parse(settings.text))
+        )
         if _read_files(folder / address) != before:
             changes.machines.append(address)
 
@@ -64,6 +73,8 @@ def write_cluster(folder: Path, plan: Plan, clients: Sequence[str], *, is_renewa
         ("root.sh", templates.render_etcdctl_variables(plan, place)),
     ):
         write_file(folder / name, text.encode(errors="surrogateescape"))
+    if is_renewal:
+        changes.notes.append(f"The new certificates last until {authority.end:%Y-%m-%d}.")
     if authority.expiring:
         expiring = ", ".join(map(str, authority.expiring))
         changes.notes.append(f"Add --renew, because these expire within three weeks: {expiring}")
@@ -78,21 +89,39 @@ def _create_secrets(folder: Path, names: Sequence[str]) -> None:
             write_file(folder / name, f"{secrets.token_hex(_SECRET_BYTES[name])}\n".encode())
 
 
-def _write_machine(
+def _keep_replaced_password(folder: Path, plan: Plan) -> list[str]:
+    """The machines' folders may have the last copies of the password that works."""
+    paths = [folder / one / "root-password" for one in ("", *plan.machines)]
+    new, *copies = [path.read_bytes() if path.exists() else b"" for path in paths]
+    kept = [keep_previous(folder, "root-password", one) for one in {*copies} - {new, b""} if new]
+    return [
+        f"The root password in {folder} has changed, and {path} has the old one.\n"
+        "That does not change it in a cluster that has already run. For that, see\n"
+        f"{MANUAL}/guides/secure.md#change-the-root-password."
+        for path in kept
+    ]
+
+
+def _write_credentials(
     folder: Path, plan: Plan, address: str, authority: Authority, shared: Sequence[str]
-) -> list[str]:
+) -> None:
     own = folder / address
     own.mkdir(0o700, exist_ok=True)
-    authority.certify(own / f"{templates.MEMBER}.pem", templates.MEMBER, [address, *LOOPBACK])
+    path = own / f"{templates.MEMBER}.pem"
+    authority.certify(path, templates.MEMBER, [address, *LOOPBACK], plan.names)
     for name in shared:
         write_file(
             own / name, (folder / name).read_bytes(), PUBLIC if name == "ca.pem" else PRIVATE
         )
+
+
+def _write_settings(own: Path, plan: Plan, shared: Mapping[str, str]) -> list[str]:
+    unit = templates.render_unit(shared.get("ETCD_BACKUP_URL", plan.backup_url))
     return [
-        *update_file(own / "etcdpy.service", templates.render_unit(plan), own, PUBLIC),
+        *update_file(own / "etcdpy.service", unit, own, PUBLIC),
         *update_file(own / "etcdpy.sh", templates.render_profile(plan), own, PUBLIC),
         # Last, because `install` and `run` take a folder that has it for complete.
-        *update_file(own / "etcdpy.env", templates.render_settings(plan, address), own),
+        *update_file(own / "etcdpy.env", templates.render_settings(plan, own.name, shared), own),
     ]
 
 

@@ -15,8 +15,8 @@ from etcdpy.base.manual import MANUAL
 from etcdpy.base.progress import printable
 from etcdpy.cli.common.command import Command, Invocation
 from etcdpy.cli.common.flags import Flag
+from etcdpy.cli.init import shared_settings, variables
 from etcdpy.cli.init.addresses import CLIENT_PORT, is_loopback, parse_addresses, url_of
-from etcdpy.cli.init.authority import CERTIFICATE_DAYS
 from etcdpy.cli.init.cluster_folder import Changes, write_cluster
 from etcdpy.cli.init.files import explaining_os_errors
 from etcdpy.cli.init.plan import Plan, load_plan
@@ -28,10 +28,11 @@ from etcdpy.server.settings.backup_url import find_doubt
 _CLIENT_NAME: Final = re.compile(r"(?i)(?!.*-key$)[a-z0-9][a-z0-9._@-]{,63}", re.ASCII)
 #: Files in the cluster's folder whose names are also valid host names.
 _FILE_NAME: Final = re.compile(
-    r"token|root-password|backup\.key|root\.(curl|sh)|cluster\.json|.*\.(pem|tmp)"
+    r"token|root-password|backup\.key|root\.(curl|sh)|cluster\.(json|env)|previous|.*\.(pem|tmp)"
 )
 #: The unit's sandbox hides or replaces these directories, and the last one holds the data itself.
 _NO_BACKUP_PLACE: Final = re.compile(r"/(home|root|run/user|tmp|var/tmp|var/lib/etcdpy)(/|$)")
+_DAYS_MAX: Final = 36_500
 
 
 def _run(invocation: Invocation) -> int:
@@ -44,12 +45,16 @@ def _run(invocation: Invocation) -> int:
         with _locking(folder):
             old = load_plan(folder)
             plan = _change_plan(old, added, values)
-            changes = write_cluster(folder, plan, values["client"], is_renewal=values["renew"])
+            shared = shared_settings.prepare(folder, plan, old)
+            changes = write_cluster(
+                folder, plan, shared, values["client"], is_renewal=values["renew"]
+            )
+    is_late = old.has_secrets and plan.days != old.days and not values["renew"]
     paragraphs = [
         _describe(folder, plan, changes, is_new=not old.has_secrets),
-        *([f"The new certificates last {CERTIFICATE_DAYS} days."] if values["renew"] else []),
         *changes.notes,
-        *_list_warnings(old, plan, changes),
+        *_list_warnings(old, plan, changes, variables.parse(shared.text)),
+        *(["The existing certificates stay as they are. To replace them, add --renew."] * is_late),
         *_list_steps(folder, plan, changes.machines or plan.machines, is_new=not old.has_secrets),
     ]
     print("\n\n".join("\n".join(map(printable, text.split("\n"))) for text in paragraphs))
@@ -80,9 +85,18 @@ def _change_plan(old: Plan, added: Sequence[str], values: Mapping[str, Any]) -> 
     if (url := values["backup-url"]) is not None:
         is_trial = all(map(is_loopback, machines))
         changed["backup_url"] = url and _check_backup_url(url, is_trial=is_trial)
+    changed["names"] = [*dict.fromkeys([*old.names, *parse_addresses(values["name"])])]
+    if values["days"] is not None:
+        changed["days"] = values["days"]
     if values["client-cert-auth"]:
         changed["requires_client_certificates"] = True
     return Plan(**old.model_dump() | changed)
+
+
+def _parse_days(text: str) -> int:
+    if not (text.isascii() and text.isdigit()) or int(text) > _DAYS_MAX:
+        raise ValueError(f"give a number of days up to {_DAYS_MAX}, or 0 for the CA's lifetime")
+    return int(text)
 
 
 def _check_backup_url(url: str, *, is_trial: bool) -> str:
@@ -130,7 +144,9 @@ def _describe(folder: Path, plan: Plan, changes: Changes, *, is_new: bool) -> st
     return "\n".join(lines)
 
 
-def _list_warnings(old: Plan, plan: Plan, changes: Changes) -> Iterator[str]:
+def _list_warnings(
+    old: Plan, plan: Plan, changes: Changes, shared: Mapping[str, str]
+) -> Iterator[str]:
     is_adopted = not plan.has_root_password  # in every run, since a rebuild may be years later
     if is_adopted:
         yield (
@@ -138,10 +154,13 @@ def _list_warnings(old: Plan, plan: Plan, changes: Changes) -> Iterator[str]:
             "machine requires client certificates, has no root password and does not serve v2.\n"
             "Compare its etcdpy.env with another machine's /etc/etcdpy.env before you install it."
         )
-    if not plan.backup_url and (is_adopted or not old.has_secrets):
+    if not shared.get("ETCD_BACKUP_URL", plan.backup_url) and (is_adopted or not old.has_secrets):
         yield "The settings have no continuous backup. To add one, repeat this with --backup-url."
     if plan.backup_url.lower().startswith("s3:") and plan.backup_url != old.backup_url:
-        yield "Add AWS_REGION, AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY to each etcdpy.env."
+        yield (
+            "Add AWS_REGION, AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY to cluster.env in the\n"
+            "cluster's folder, and run this command again."
+        )
     if len(plan.machines) == 2 and plan.machines != old.machines:
         yield "A cluster of two stops if either machine fails. Add a third to tolerate a failure."
     if changes.clients and not plan.requires_client_certificates:
@@ -184,7 +203,8 @@ COMMAND: Final = Command(
         "the commands that start it. Each ADDRESS is a machine's IP address or host name; use\n"
         "127.0.0.1 127.0.0.2 127.0.0.3 for a trial on this machine. The command works offline.\n"
         "Run it again to add a machine, rebuild a machine's folder or renew the certificates. It\n"
-        "remembers the machines and flags, and never replaces a secret."
+        "remembers the machines and flags, and never replaces a secret. Put the settings that all\n"
+        "machines share into FOLDER/cluster.env, and run it again."
     ),
     example="prod 10.0.1.10 10.0.1.11 10.0.1.12 --backup-url /mnt/etcdpy-backup",
     flags=(
@@ -202,7 +222,23 @@ COMMAND: Final = Command(
             "Issue a certificate to the client whose user has this name. You can repeat the flag.",
             value_name="NAME",
         ),
-        Flag("renew", False, "Issue all certificates again, valid for a year. The keys stay."),
+        Flag(
+            "name",
+            (),
+            "Make the members' certificates valid for this name or address too, such as that of a"
+            " load balancer. You can repeat the flag.",
+            value_name="HOST",
+        ),
+        Flag(
+            "days",
+            None,
+            "Let new certificates last this long. By default, or with 0, they last as long as the"
+            " CA, which is ten years. Safari and other programs that use Apple's TLS need 824 or"
+            " fewer.",
+            parser=_parse_days,
+            value_name="N",
+        ),
+        Flag("renew", False, "Issue all certificates again. The keys stay."),
         Flag(
             "remove",
             (),

@@ -1,5 +1,6 @@
 """Writes the files of a cluster, and keeps what an operator has changed in them."""
 
+import itertools
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -14,6 +15,8 @@ from etcdpy.store.disk.files import OsFiles
 PUBLIC, PRIVATE = 0o644, 0o600
 #: A folder with the last generated version of each file that an operator may edit.
 GENERATED: Final = ".generated"
+#: A folder with the credentials that have been replaced.
+PREVIOUS: Final = "previous"
 
 
 @contextmanager
@@ -38,6 +41,15 @@ def write_file(path: Path, data: bytes, mode: int = PRIVATE, owner: int = -1) ->
         os.fsync(file.fileno())
     temporary.replace(path)
     OsFiles().fsync_dir(str(path.parent))
+
+
+def keep_previous(folder: Path, name: str, data: bytes) -> Path:
+    """Keep a replaced credential once, under the next free number. Raises: OSError."""
+    (folder / PREVIOUS).mkdir(0o700, exist_ok=True)
+    paths = (folder / PREVIOUS / f"{name}.{number}" for number in itertools.count(1))
+    path = next(one for one in paths if not one.exists() or one.read_bytes() == data)
+    write_file(path, data)
+    return path
 
 
 def read_text(path: Path) -> str:

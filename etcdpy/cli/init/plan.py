@@ -3,7 +3,7 @@
 from pathlib import Path
 from typing import Final, Self
 
-from pydantic import BaseModel, ValidationError, model_validator
+from pydantic import BaseModel, NonNegativeInt, ValidationError, model_validator
 
 from etcdpy.base.errors import ConfigError
 from etcdpy.base.go.addresses import is_ip
@@ -24,6 +24,10 @@ class Plan(BaseModel, frozen=True, extra="forbid"):
     backup_url: str = ""
     requires_client_certificates: bool = False
     has_root_password: bool = True
+    #: Further names and addresses in every member's certificate.
+    names: tuple[str, ...] = ()
+    #: How long new certificates last. Without a limit, they end with the CA.
+    days: NonNegativeInt = 0
     #: Once this is true, a missing secret was lost, and a new one would not fit the cluster.
     has_secrets: bool = False
 
@@ -31,6 +35,8 @@ class Plan(BaseModel, frozen=True, extra="forbid"):
     def _check_machines(self) -> Self:
         if parse_addresses(self.machines) != list(self.machines):
             raise ValueError("an address is not spelled as etcdpy init writes it")
+        if parse_addresses(self.names) != list(self.names):
+            raise ValueError("a name is not spelled as etcdpy init writes it")
         if len(self.machines) > MEMBERS_MAX:
             raise ConfigError(f"a cluster can have at most {MEMBERS_MAX} members")
         if len({*map(is_loopback, self.machines)}) > 1:
@@ -58,7 +64,9 @@ class Plan(BaseModel, frozen=True, extra="forbid"):
 
     def save(self, folder: Path) -> None:
         """Write the plan. Raises: OSError."""
-        write_file(folder / PLAN, self.model_dump_json(indent=2).encode() + b"\n")
+        # The previous release rejects a field that it does not know.
+        unused = {name for name in ("names", "days") if not getattr(self, name)}
+        write_file(folder / PLAN, self.model_dump_json(indent=2, exclude=unused).encode() + b"\n")
 
 
 def load_plan(folder: Path) -> Plan:

@@ -2,6 +2,7 @@
 
 import re
 import shlex
+from collections.abc import Mapping
 from importlib.resources import files
 from pathlib import Path
 from typing import Final
@@ -21,11 +22,12 @@ STATE: Final = "/var/lib/etcdpy"
 MEMBER: Final = "member"
 
 
-def render_settings(plan: Plan, address: str) -> str:
-    """Return the variables of the member on one machine."""
+def render_settings(plan: Plan, address: str, shared: Mapping[str, str]) -> str:
+    """Return the variables of the member on one machine. `shared` replaces and adds some."""
     own = address if is_ip(address) or is_loopback(address) else "0.0.0.0"  # a name cannot be bound
     listened = [own] if own == "0.0.0.0" or is_loopback(own) else [own, "127.0.0.1"]
     certificate, key, ca = (f"{SECRETS}/{name}.pem" for name in (MEMBER, f"{MEMBER}-key", "ca"))
+    backup_url = shared.get("ETCD_BACKUP_URL", plan.backup_url)
     sections = {
         "This machine.": {
             "NAME": address,
@@ -56,8 +58,8 @@ def render_settings(plan: Plan, address: str) -> str:
             "PEER_CERT_ALLOWED_CN": MEMBER,
         },
         "The continuous backup, an hour of v3 history, the audit log and the web console.": {
-            "BACKUP_URL": plan.backup_url,
-            "BACKUP_KEY_FILE": f"{SECRETS}/backup.key" if plan.backup_url else "",
+            "BACKUP_URL": backup_url,
+            "BACKUP_KEY_FILE": f"{SECRETS}/backup.key" if backup_url else "",
             "AUTO_COMPACTION_RETENTION": "1h",
             "AUDIT_LOG": f"{STATE}/audit.log",
             "ENABLE_CONSOLE": "true",
@@ -67,18 +69,22 @@ def render_settings(plan: Plan, address: str) -> str:
         "# The settings of one member. Each variable is a flag: ETCD_JOIN is --join.",
         "# `etcdpy init` and `etcdpy install` keep the lines that you change or add.",
     ]
+    added = dict(shared)
     for title, values in sections.items():
-        lines += ["", f"# {title}"]
-        lines += [variables.render(f"ETCD_{name}", one) for name, one in values.items() if one]
+        chosen = {f"ETCD_{name}": added.pop(f"ETCD_{name}", one) for name, one in values.items()}
+        lines += ["", f"# {title}", *(variables.render(*one) for one in chosen.items() if one[1])]
+    if any(added.values()):
+        lines += ["", "# From cluster.env in the cluster's folder."]
+        lines += [variables.render(*one) for one in added.items() if one[1]]
     return "\n".join([*lines, ""])
 
 
-def render_unit(plan: Plan) -> str:
+def render_unit(backup_url: str) -> str:
     """Return the systemd unit, whose sandbox lets the member write to the backup's directory."""
     unit = files(__package__).joinpath("etcdpy.service").read_text()
-    if not plan.backup_url.startswith("/"):
+    if not backup_url.startswith("/"):
         return unit
-    path = f"-{plan.backup_url}".replace("%", "%%")
+    path = f"-{backup_url}".replace("%", "%%")
     word = path if path == shlex.quote(path) else _quote(path)
     return re.sub("(?m)(?<=^ReadWritePaths=).*", lambda _: word, unit)
 
@@ -105,7 +111,8 @@ def render_etcdctl_variables(plan: Plan, folder: Path, *, has_endpoints: bool = 
 
 def render_curl_options(plan: Plan, folder: Path, password: str) -> str:
     """Return the file for `curl -K` that logs in as root."""
-    values = {"cacert": f"{folder}/ca.pem"}
+    # Otherwise a URL without https:// would send the password unencrypted.
+    values = {"proto": "=https", "proto-default": "https", "cacert": f"{folder}/ca.pem"}
     if plan.requires_client_certificates:
         # In this option, a colon would begin the key's password.
         certificate = re.sub(r"([\\:])", r"\\\1", f"{folder}/root.pem")

@@ -1,7 +1,10 @@
 """Files of `NAME=VALUE` lines, which mean the same to systemd and to a shell."""
 
 import re
+from collections.abc import Mapping
 from typing import Final
+
+from etcdpy.base.variables import show_unknown
 
 _LINE: Final = re.compile(r"^[ \t]*(\w+)=(.*?)[ \t]*$", re.MULTILINE)
 _PLAIN: Final = re.compile(r"[\w@%+:,./-]*", re.ASCII)
@@ -14,6 +17,21 @@ def render(name: str, value: str) -> str:
     return f"{name}={value}" if _PLAIN.fullmatch(value) else f'{name}="{escaped}"'
 
 
+def render_for_display(name: str, value: str) -> str:
+    """Return the line, with a secret masked. The name of a file is no secret."""
+    return f"{name}={value if name.endswith('_FILE') else show_unknown(name, value)}"
+
+
+def assign(text: str, values: Mapping[str, str]) -> str:
+    """Return the text with these values, each in its line or in a new one at the end."""
+    old = parse(text)
+    text = _LINE.sub(
+        lambda line: render(line[1], values[line[1]]) if line[1] in values else line[0], text
+    )
+    added = [render(name, value) for name, value in values.items() if name not in old]
+    return "\n".join([text.removesuffix("\n"), *added, ""])
+
+
 def parse(text: str) -> dict[str, str]:
     """Return the variables of a file. The last line with a name counts."""
     return {name: _unquote(value) for name, value in _LINE.findall(text)}
@@ -23,6 +41,12 @@ def _unquote(value: str) -> str:
     if len(value) < 2 or value[0] != value[-1] or value[0] not in "'\"":
         return value
     return value[1:-1] if value[0] == "'" else re.sub(rf"\\{_SPECIAL}", r"\1", value[1:-1])
+
+
+def compare(one: str, other: str) -> list[str]:
+    """Return the names of the variables that differ between two files."""
+    first, second = parse(one), parse(other)
+    return [name for name in first | second if first.get(name, "") != second.get(name, "")]
 
 
 def merge(last: str, current: str, new: str) -> tuple[str, list[str]]:

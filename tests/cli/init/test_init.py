@@ -2,7 +2,9 @@
 
 import itertools
 import os
+import select
 import shutil
+import socket
 import ssl
 import subprocess
 from datetime import UTC, datetime, timedelta
@@ -211,12 +213,12 @@ def test_a_lost_folder_is_rebuilt(folder):
 
 def test_a_renewal_replaces_all_certificates_and_no_key(folder):
     with time_machine.travel(datetime.now(UTC) - timedelta(days=350)):
-        init(folder, *MACHINES, "--client-cert-auth", "--client", "app")
+        init(folder, *MACHINES, "--client-cert-auth", "--client", "app", "--days=365")
     assert "expire within three weeks: prod/app.pem, prod/root.pem, prod/10" in init(folder)
     before = files_in(folder)
     output = init(folder, "--renew")
     assert "Give the client app these files" in output
-    assert "last 365 days" in output
+    assert "The new certificates last until" in output
     assert sourced(folder / "root.sh")["ETCDCTL_CERT"] == str(folder.resolve() / "root.pem")
     own = {f"{machine}/{name}.pem" for machine in MACHINES for name in ("member", "root")}
     assert changed(before, folder) == {"app.pem", "root.pem", *own}
@@ -296,3 +298,54 @@ def test_a_renewal_keeps_the_names_that_an_operator_has_added(folder):
     for host in ("db", "etcd.example", "10.0.0.9"):
         assert handshake(folder / "ca.pem", folder / "db/member", host) == "member"
     assert handshake(folder / "ca.pem", folder / "proxy", "proxy.example") == "proxy"
+
+
+def end_of(path):
+    return x509.load_pem_x509_certificate(path.read_bytes()).not_valid_after_utc
+
+
+def test_certificates_last_as_long_as_the_ca_unless_days_are_given(folder):
+    init(folder, *MACHINES, "--client", "app")
+    ends = {end_of(path) for path in (folder / "ca.pem", folder / "app.pem", FIRST / "member.pem")}
+    assert len(ends) == 1
+    assert "add --renew" in init(folder, "--days=824")
+    init(folder, "--renew")
+    certificate = x509.load_pem_x509_certificate((FIRST / "member.pem").read_bytes())
+    lifetime = certificate.not_valid_after_utc - certificate.not_valid_before_utc
+    assert timedelta(days=824) < lifetime <= timedelta(days=825)  # Apple's limit
+    init(folder, "--renew", "--days=0")
+    assert {end_of(FIRST / "member.pem")} == ends
+    assert {try_init(folder, f"--days={text}")[0] for text in ("-1", "1y", "9" * 12)} == {2}
+
+
+def test_further_names_reach_existing_and_later_certificates(folder):
+    init(folder, "db1")
+    assert "Updated the folders of db1" in init(folder, "--name", "Etcd.example,10.0.0.9")
+    assert "Updated the folders of db1, db2" in init(folder, "db2")
+    for machine, host in itertools.product(("db1", "db2"), ("etcd.example", "10.0.0.9")):
+        assert handshake(folder / "ca.pem", folder / machine / "member", host) == "member"
+    assert "No machine's folder in prod has changed" in init(folder)
+
+
+def test_every_replaced_root_password_is_kept(folder):
+    init(folder, *MACHINES)
+    first = (folder / "root-password").read_text()
+    for password in ("second\n", "third\n"):
+        (folder / "root-password").write_text(password)
+        assert "does not change it in a cluster" in init(folder)
+    kept = [path.read_text() for path in sorted((folder / "previous").iterdir())]
+    assert kept == [first, "second\n"]
+
+
+@pytest.mark.skipif(not shutil.which("curl"), reason="needs curl")
+@pytest.mark.parametrize("scheme", ["", "http://"])
+def test_the_login_file_of_curl_sends_no_password_without_tls(folder, scheme):
+    init(folder, "127.0.0.1")
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        url = f"{scheme}127.0.0.1:{server.getsockname()[1]}"
+        with subprocess.Popen(["curl", "-sK", folder / "root.curl", url]) as curl:
+            while curl.poll() is None:
+                if select.select([server], [], [], 0.01)[0]:
+                    with server.accept()[0] as connection:
+                        assert connection.recv(1) == b"\x16"  # a TLS handshake
+    assert curl.returncode == (1 if scheme else 35)

@@ -1,15 +1,20 @@
 """`etcdpy install` on a machine whose system directories are overlays. systemctl is a mock."""
 
+import json
 import os
+import re
 import shutil
 import subprocess
 import sys
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
+import time_machine
 
 import etcdpy
-from tests.cli.init.commands import init, sourced
+from tests.cli.init.commands import ISOLATED, files_in, init, sourced
+from tests.harness.ports import free_port
 
 SOURCES = Path(etcdpy.__file__).parents[1]
 _MOUNTS = """
@@ -37,20 +42,36 @@ class Machine:
         (root / "systemctl").chmod(0o755)
         self.set_service("active", "success")
 
-    def set_service(self, state, result):
-        text = f"ActiveState={state}\nResult={result}\nStatusText=waits for its peers\n"
+    def set_service(self, state, result, **others):
+        values = {"ActiveState": state, "Result": result, "StatusText": "waits for its peers"}
+        text = "".join(f"{name}={value}\n" for name, value in (values | others).items())
         (self.root / "systemctl.state").write_text(text)
 
     def run(self, *words):
-        environment = {"PATH": f"{self.root}:/usr/bin:/bin", "PYTHONPATH": str(SOURCES)}
+        environment = {
+            "PATH": f"{self.root}:/usr/bin:/bin",
+            "PYTHONPATH": str(SOURCES),
+            "HOME": "home",
+        }
         command = ["unshare", "--mount", "sh", "-ec", _MOUNTS, self.root, *words]
         done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
         return done.returncode, done.stdout + done.stderr
 
-    def install(self, *words, code=0):
-        result = self.run(sys.executable, "-m", "etcdpy", "install", *words)
+    def install(self, *words, code=0, command="install"):
+        result = self.run(sys.executable, "-m", "etcdpy", command, *words)
         assert result[0] == code, result
         return result[1]
+
+    def uninstall(self, *words, code=0):
+        return self.install(*words, code=code, command="uninstall")
+
+    @property
+    def files(self):
+        return files_in(self.root / "etc")
+
+    @property
+    def is_enabled(self):
+        return re.findall(r"(en|dis)able", (self.root / "systemctl.log").read_text())[-1] == "en"
 
     @property
     def starts(self):
@@ -183,3 +204,139 @@ def test_the_data_of_a_stopped_member_is_copied_once(machine):
         (machine.root / "etc" / name).unlink()
     assert "has the data of another member" in machine.install("prod/db1", code=1)
     machine.install("prod/db1", "--data=/var/lib/etcdpy/data")
+
+
+def test_a_new_folder_with_the_old_token_replaces_neither_the_ca_nor_the_password(machine):
+    machine.install("prod/db1")
+    before = machine.files
+    init("new", "db1")
+    for name in ("token", "backup.key"):
+        shutil.copy(f"prod/{name}", "new")
+    init("new")
+    assert "runbooks/lost-folder.md" in machine.install("new/db1", code=1)
+    assert machine.files == before
+    Path("new/ca.pem").write_text(Path("new/ca.pem").read_text() + Path("prod/ca.pem").read_text())
+    init("new")
+    output = machine.install("new/db1")
+    assert "Changed ETCD_BACKUP_URL, ETCD_BACKUP_KEY_FILE in /etc/etcdpy.env" in output
+    for name in ("ca.pem", "root-password", "member-key.pem"):
+        assert f"Replaced /etc/etcdpy/{name}. The old one is in" in output
+        assert machine.files[f"etcdpy/previous/{name}.1"] == before[f"etcdpy/{name}"]
+
+
+def test_a_password_that_the_member_rejects_does_not_replace_the_one_that_works(machine):
+    url = f"https://127.0.0.1:{free_port()}"
+    Path("prod/cluster.env").write_text(f"ETCD_LISTEN_CLIENT_URLS={url}\n")
+    init("prod")
+    machine.install("prod/db1")
+    before, own = machine.files, Path("prod/db1")
+    with etcdpy.Server(
+        listen_client_urls=url,
+        advertise_client_urls=url,
+        cert_file=own / "member.pem",
+        key_file=own / "member-key.pem",
+        root_password_file=own / "root-password",
+    ):
+        shutil.copy("prod/root.curl", "old.curl")
+        Path("prod/root-password").write_text("new\n")
+        init("prod")
+        for path, method, body in (
+            ("/v2/auth/users/root", "PUT", {"user": "root", "password": "new"}),
+            ("/v3/auth/user/changepw", "POST", {"name": "root", "password": "new"}),
+        ):
+            output = machine.install("prod/db1", code=1)
+            assert f"{path[1:3]} rejects the password" in output
+            assert machine.files == before
+            change_password(url, path, method, body)
+        machine.install("prod/db1")
+    assert machine.files["etcdpy/root-password"] == b"new\n"
+
+
+def change_password(url, path, method, body):
+    def post(path, body, *options):
+        command = ["curl", "-fsS", *options, url + path, "-d", json.dumps(body)]
+        return json.loads(subprocess.check_output(command))
+
+    options = ["-K", "old.curl"]
+    if path.startswith("/v3"):
+        login = {"name": "root", "password": Path("prod/previous/root-password.1").read_text()[:-1]}
+        options = ["--cacert", "prod/ca.pem"]
+        options += [
+            "-H",
+            f"Authorization: {post('/v3/auth/authenticate', login, *options)['token']}",
+        ]
+    post(path, body, "-X", method, *options)
+
+
+def test_an_incomplete_or_expired_folder_changes_nothing(machine):
+    machine.install("prod/db1")
+    before = machine.files
+    with time_machine.travel(datetime.now(UTC) - timedelta(days=2)):
+        init("prod", "--renew", "--days=1")
+    assert "member.pem expired on" in machine.install("prod/db1", code=1)
+    shutil.copy("prod/ca-key.pem", "prod/db1/member-key.pem")
+    assert "does not match its key" in machine.install("prod/db1", code=1)
+    Path("prod/db1/etcdpy.service").unlink()
+    assert "etcdpy.service is missing" in machine.install("prod/db1", code=1)
+    assert machine.files == before
+
+
+def test_a_crash_loop_is_a_failure_and_a_due_restart_is_not_forgotten(machine):
+    machine.install("prod/db1")
+    machine.set_service("activating", "exit-code", NRestarts=7)
+    assert "the member has failed" in machine.install("prod/db1", code=1)
+    machine.set_service("active", "success", InvocationID="a")
+    init("prod", "--client-cert-auth")
+    for _ in range(2):
+        assert "systemctl restart etcdpy" in machine.install("prod/db1")
+    machine.set_service("active", "success", InvocationID="b")
+    assert "needs no restart" in machine.install("prod/db1")
+
+
+def test_a_prepared_member_is_enabled_by_its_first_start(machine):
+    machine.set_service("inactive", "success", UnitFileState="disabled")
+    for words in (["--no-start"], []):
+        assert "does not start at boot" in machine.install("prod/db1", *words)
+        assert not machine.is_enabled
+    drop_in = machine.files["systemd/system/etcdpy.service.d/prepared.conf"].decode()
+    command = drop_in.partition("ExecStartPre=+")[2].replace("\\\n", " ")
+    assert machine.run("sh", "-c", command)[0] == 0
+    assert machine.is_enabled
+    machine.run("systemctl", "disable")
+    assert machine.run("sh", "-c", command)[0] == 0
+    assert not machine.is_enabled
+
+
+def test_behind_nat_the_lines_of_the_hint_give_a_member_that_starts(machine):
+    init("nat", "192.0.2.99")
+    lines = re.findall(r"ETCD_\S+", machine.install("nat/192.0.2.99", code=1))
+    Path("nat/cluster.env").write_text("\n".join(lines))
+    init("nat")
+    machine.install("nat/192.0.2.99")
+    script = f"ip link set lo up; ip address add 192.0.2.99 dev lo; {sys.executable} -m etcdpy run nat/192.0.2.99 & " + (
+        "curl -fsK nat/root.curl 127.0.0.1:2379/health"
+        " --retry 60 --retry-delay 1 --retry-all-errors"
+    )
+    assert b'"true"' in subprocess.check_output([*ISOLATED, "sh", "-c", script])
+
+
+@pytest.mark.parametrize("is_recorded", [True, False], ids=["this release", "the previous one"])
+def test_uninstall_leaves_no_secret_and_deletes_data_only_when_asked(machine, is_recorded):
+    copy = shutil.copytree("prod/db1", "elsewhere" if is_recorded else "home/db1")
+    for folder in ("prod/db1", copy):
+        machine.install(folder)
+    if not is_recorded:
+        (machine.root / "etc/etcdpy/.generated/folders").unlink()
+    data = machine.root / "var/lib/etcdpy/data"
+    data.mkdir(parents=True)
+    (machine.root / "etc/etcdpy/mine.pem").touch()
+    before, original = machine.files, files_in(Path("prod"))
+    assert "still running" in machine.uninstall("--delete-data", code=1)
+    assert machine.files == before
+    machine.set_service("inactive", "success")
+    assert "still has the data" in machine.uninstall()
+    assert [name for name in machine.files if "etcdpy" in name] == ["etcdpy/mine.pem"]
+    assert (os.path.exists(copy), data.exists(), machine.is_enabled) == (False, True, False)
+    assert files_in(Path("prod")) == original
+    machine.uninstall("--delete-data")
+    assert not data.exists()

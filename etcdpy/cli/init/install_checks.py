@@ -1,0 +1,167 @@
+"""What `etcdpy install` checks before it writes, so that it never replaces what works."""
+
+import json
+import socket
+import ssl
+from collections.abc import Mapping
+from contextlib import suppress
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Final
+from urllib.parse import urlsplit
+
+from etcdpy.base.errors import ConfigError
+from etcdpy.base.manual import MANUAL
+from etcdpy.cli.common import http1
+from etcdpy.cli.init import variables
+from etcdpy.cli.init.addresses import CLIENT_PORT, METRICS_PORT, PEER_PORT, url_of
+from etcdpy.cli.init.authority import read_certificates, read_key
+from etcdpy.cli.init.files import read_text
+from etcdpy.cli.init.service import CREDENTIALS, DATA, SETTINGS
+from etcdpy.cli.init.shared_settings import SHARED
+from etcdpy.cli.init.templates import PROGRAMS
+from etcdpy.server.credentials.secret_files import read_root_password
+
+_PEER_URL: Final = "ETCD_INITIAL_ADVERTISE_PEER_URLS"
+_LOST_FOLDER: Final = f"{MANUAL}/runbooks/lost-folder.md"
+_REQUIRED: Final = ("etcdpy.service", "etcdpy.sh", "token", "backup.key", "ca.pem", "member.pem")
+_LOGIN_TIMEOUT_S: Final = 10.0
+
+
+def check(folder: Path, settings: Mapping[str, str], *, has_data: bool) -> None:
+    """Reject a folder that this machine cannot run, or that does not fit its member.
+
+    Raises: ConfigError, OSError.
+    """
+    if not Path(PROGRAMS, "etcdpy").exists():
+        page = f"{MANUAL}/start/production-cluster.md"
+        raise ConfigError(f"the service runs {PROGRAMS}/etcdpy, which is missing; see {page}")
+    for name in (*_REQUIRED, "member-key.pem"):
+        if not (folder / name).is_file():
+            raise ConfigError(f"{folder / name} is missing; copy the machine's whole folder again")
+    _check_cluster(folder)
+    _check_member(folder, settings, has_data=has_data)
+    for url in settings.get("ETCD_LISTEN_PEER_URLS", "").split(","):
+        _check_address(urlsplit(url).hostname or "", folder)
+    _check_certificate(folder)
+    _check_password(folder)
+
+
+def _differs(folder: Path, name: str) -> bool:
+    old, new = CREDENTIALS[name], folder / name
+    return old.exists() and new.exists() and old.read_bytes() != new.read_bytes()
+
+
+def _check_cluster(folder: Path) -> None:
+    names = [name for name in ("token", "backup.key") if _differs(folder, name)]
+    if _differs(folder, "ca.pem"):
+        # While a CA is replaced, each version of the file shares a CA with the one before.
+        old, new = (read_certificates(one) for one in (CREDENTIALS["ca.pem"], folder / "ca.pem"))
+        names += ["ca.pem"] * {*old}.isdisjoint(new)
+    if names:
+        raise ConfigError(
+            f"this machine belongs to another cluster than {folder}, because they differ in"
+            f" {', '.join(names)}. Nothing was changed. If the cluster's folder was lost, or you"
+            f" have changed one of these, follow {_LOST_FOLDER}"
+        )
+
+
+def _check_member(folder: Path, settings: Mapping[str, str], *, has_data: bool) -> None:
+    if not CREDENTIALS["token"].exists():
+        if SETTINGS.exists():
+            raise ConfigError(
+                f"{SETTINGS} has the settings of another member; stop it, and move that file away"
+            )
+        if (DATA / "member").exists() and not has_data:
+            raise ConfigError(
+                f"{DATA} has the data of another member; move it away, or add --data {DATA} on"
+                " one machine only, whose keys the cluster then gets"
+            )
+    if SETTINGS.exists():
+        # With a host name, a member listens on any machine. An address that has left may change.
+        own = variables.parse(read_text(SETTINGS)).get(_PEER_URL)
+        if own != settings.get(_PEER_URL) and own in settings.get("ETCD_JOIN", "").split(","):
+            raise ConfigError(
+                f"this machine is {own}, so {folder} is for another one; to give it another"
+                f" address, see {MANUAL}/runbooks/change-address.md"
+            )
+
+
+def _check_address(host: str, folder: Path) -> None:
+    try:
+        with socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET) as probe:
+            probe.bind((host, 0))
+    except OSError:
+        every = "::" if ":" in host else "0.0.0.0"
+        lines = (
+            f"ETCD_LISTEN_CLIENT_URLS={url_of(every, CLIENT_PORT)}",
+            f"ETCD_LISTEN_PEER_URLS={url_of(every, PEER_PORT)}",
+            f"ETCD_LISTEN_METRICS_URLS={url_of(every, METRICS_PORT, 'http')}",
+        )
+        raise ConfigError(
+            f"this machine does not have the address {host}, so {folder} is for another one."
+            f" Behind NAT, add these lines to {SHARED} in the cluster's folder, and run etcdpy"
+            f" init again: {' '.join(lines)}"
+        ) from None
+
+
+def _check_certificate(folder: Path) -> None:
+    path = folder / "member.pem"
+    certificate = read_certificates(path)[0]
+    if certificate.public_key() != read_key(folder / "member-key.pem").public_key():
+        raise ConfigError(f"{path} does not match its key; copy the machine's whole folder again")
+    if _differs(folder, "member.pem") and certificate.not_valid_after_utc < datetime.now(UTC):
+        raise ConfigError(
+            f"{path} expired on {certificate.not_valid_after_utc:%Y-%m-%d}; run etcdpy init with"
+            " --renew, and copy the machine's folder again"
+        )
+
+
+def _check_password(folder: Path) -> None:
+    """Only the running member knows which password works. Without it, the old file is kept too."""
+    if not (_differs(folder, "root-password") and SETTINGS.exists()):
+        return
+    paths = (CREDENTIALS["root-password"], folder / "root-password")
+    old, new = (read_root_password(str(path)) for path in paths)
+    settings = variables.parse(read_text(SETTINGS))
+    with suppress(http1.HttpError, OSError, ValueError):
+        server = _locate_member(settings)
+        for api, log_in in (("v2", _log_in_v2), ("v3", _log_in_v3)):
+            if log_in(server, new) in (400, 401) and log_in(server, old) == 200:
+                raise ConfigError(
+                    f"{api} rejects the password in {paths[1]}, and accepts the one in {paths[0]}."
+                    " Nothing was changed. A new file does not change the password. Put the old"
+                    " one back, or run ETCDCTL_API=2 etcdctl user passwd root and etcdctl user"
+                    " passwd root in a login shell on this machine, and install again. See"
+                    f" {MANUAL}/guides/secure.md#change-the-root-password"
+                )
+
+
+def _locate_member(settings: Mapping[str, str]) -> http1.Server:
+    """Raises: OSError, ValueError."""
+    url = urlsplit(settings.get("ETCD_LISTEN_CLIENT_URLS", "").split(",")[-1])
+    host = "127.0.0.1" if url.hostname in (None, "0.0.0.0", "::") else str(url.hostname)
+    context = None
+    if url.scheme == "https":
+        # The member's own certificate identifies it, whichever CA has issued that.
+        context = ssl.create_default_context(cafile=settings.get("ETCD_CERT_FILE"))
+        context.check_hostname, context.verify_flags = False, ssl.VERIFY_X509_PARTIAL_CHAIN
+        if CREDENTIALS["root.pem"].exists():
+            context.load_cert_chain(CREDENTIALS["root.pem"], CREDENTIALS["root-key.pem"])
+    return http1.Server(host, url.port or int(CLIENT_PORT), context, url.netloc, "")
+
+
+def _log_in_v2(server: http1.Server, password: str) -> int:
+    login = f"root:{password}".encode()
+    return _status_of(server, http1.HttpRequest("GET", "/v2/auth/users/root", login=login))
+
+
+def _log_in_v3(server: http1.Server, password: str) -> int:
+    body = json.dumps({"name": "root", "password": password}).encode()
+    request = http1.HttpRequest("POST", "/v3/auth/authenticate", body, "application/json")
+    return _status_of(server, request)
+
+
+def _status_of(server: http1.Server, request: http1.HttpRequest) -> int:
+    limits = http1.Limits(connect_s=_LOGIN_TIMEOUT_S, silence_s=_LOGIN_TIMEOUT_S)
+    return http1.send_request(server, request, limits).status

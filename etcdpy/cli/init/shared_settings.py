@@ -1,0 +1,182 @@
+"""`cluster.env`: the settings that all machines share, and that replace the generated ones."""
+
+import re
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from etcdpy.base.errors import ConfigError
+from etcdpy.cli.init import templates, variables
+from etcdpy.cli.init.files import GENERATED, read_text
+from etcdpy.cli.init.plan import Plan
+from etcdpy.server.settings import sources
+from etcdpy.server.settings.config import Config
+from etcdpy.server.settings.definitions import flag_to_env
+
+SHARED: Final = "cluster.env"
+_HEADER: Final = """\
+# The settings of all machines. Each variable is a flag: ETCD_SNAPSHOT_COUNT is --snapshot-count.
+# A line replaces what etcdpy init would write, and an empty value turns that setting off.
+# After a change, run etcdpy init on this folder again.
+"""
+#: Only for a new cluster, because the members of an existing one would need a restart.
+_NEW_CLUSTER: Final = """
+# A peer may connect from any of its machine's addresses. Its certificate and the token prove it.
+ETCD_PEER_SKIP_CLIENT_SAN_VERIFICATION=true
+"""
+_FLAGS: Final = {flag_to_env(flag): flag for flag in sources.VALUE_TYPES}
+#: These name one machine.
+_IDENTITY: Final = re.compile(r"ETCD_(NAME|(INITIAL_)?ADVERTISE_\w+_URLS)")
+#: These decide who may use a member. One member with a root password enables it for all.
+_ACCESS: Final = (
+    "ETCD_ROOT_PASSWORD_FILE",
+    "ETCD_CLIENT_CERT_AUTH",
+    "ETCD_TRUSTED_CA_FILE",
+    "ETCD_CLIENT_CRL_FILE",
+    "ETCD_CLIENT_CERT_ALLOWED_HOSTNAME",
+    "ETCD_AUTH_TOKEN",
+    "ETCD_ENABLE_V2",
+)
+
+
+class Shared(NamedTuple):
+    """The text of the file, and what the operator must know about it."""
+
+    text: str
+    notes: list[str]
+
+
+class _Machine(NamedTuple):
+    """A machine's `etcdpy.env` as it was last generated, and as it is now."""
+
+    last: str
+    current: str
+
+
+def prepare(folder: Path, plan: Plan, old: Plan) -> Shared:
+    """Return the shared settings, with the edits that all machines have. This writes nothing.
+
+    Raises: ConfigError if a member would reject its settings, or a new one's access is in doubt.
+    """
+    path = folder / SHARED
+    text = read_text(path) if path.exists() else _HEADER + _NEW_CLUSTER * (not old.has_secrets)
+    _check_lines(path, text)
+    machines = _read_machines(folder, [*dict.fromkeys([*old.machines, *plan.machines])])
+    notes = []
+    if edits := _find_common_edits(machines, old, variables.parse(text)):
+        text = variables.assign(text, edits)
+        lines = [variables.render_for_display(*one) for one in edits.items()]
+        notes.append(
+            "\n  ".join([f"All machines have these edits, so {path} has them now:", *lines])
+        )
+    shared, results = variables.parse(text), {}
+    for address in dict.fromkeys([*plan.machines, *machines]):
+        result = templates.render_settings(plan, address, shared)
+        if address in machines:
+            result = variables.merge(*machines[address], result)[0]
+        results[address] = variables.parse(result)
+    for address in plan.machines:
+        _validate(results[address], f"{path} or {folder / address}/etcdpy.env")
+    if disputed := _find_disputes({one: results[one] for one in machines}, shared):
+        choice = f"write the right value of each into {path}, or an empty one to turn it off"
+        problem = f"machines disagree about who may connect: {'; '.join(disputed)}"
+        if any(one not in machines for one in plan.machines):
+            raise ConfigError(f"the {problem}. Before a new machine gets its settings, {choice}")
+        notes.append(f"The {problem}.\nFor the next machine, {choice}.")
+    notes += [
+        f"{path} has its own {name}, which replaces {flag}."
+        for name, flag, value in (
+            ("ETCD_BACKUP_URL", "--backup-url", plan.backup_url),
+            (
+                "ETCD_CLIENT_CERT_AUTH",
+                "--client-cert-auth",
+                plan.requires_client_certificates * "true",
+            ),
+        )
+        if value and shared.get(name, value) != value
+    ]
+    return Shared(text, notes)
+
+
+def _check_lines(path: Path, text: str) -> None:
+    """Reject what systemd or the member would pass over, since it may be a protection."""
+    for number, line in enumerate(text.splitlines(), 1):
+        if line.strip()[:1] in ("", "#", ";"):
+            continue
+        name, value = next(iter(variables.parse(line).items()), ("", ""))
+        if not name:
+            problem = "write it as NAME=VALUE, without export and without spaces around the ="
+        elif _IDENTITY.fullmatch(name):
+            problem = f"{name} differs between machines, so set it in a machine's etcdpy.env"
+        elif name == sources.ROOT_PASSWORD:
+            problem = f"{name} has no effect; the password is in {path.with_name('root-password')}"
+        elif _is_mistyped(name):
+            hint = sources.suggest_flag(name.upper().removeprefix("ETCD_"), flag_to_env)
+            problem = "; ".join(filter(None, [f"{name} is not a setting", hint]))
+        elif re.search(r"\s#", value) and not re.search(r"""=["']""", line):
+            problem = "the comment would be a part of the value, so put it on its own line"
+        else:
+            continue
+        raise ConfigError(f"{path}, line {number}: {problem}")
+
+
+def _is_mistyped(name: str) -> bool:
+    upper = name.upper()
+    return name not in _FLAGS and (upper.startswith("ETCD_") or f"ETCD_{upper}" in _FLAGS)
+
+
+def _read_machines(folder: Path, addresses: list[str]) -> dict[str, _Machine]:
+    machines = {}
+    for address in addresses:
+        last, current = (folder / address / one / "etcdpy.env" for one in (GENERATED, ""))
+        if current.exists() and last.exists():
+            machines[address] = _Machine(read_text(last), read_text(current))
+    return machines
+
+
+def _find_common_edits(
+    machines: Mapping[str, _Machine], plan: Plan, shared: Mapping[str, str]
+) -> dict[str, str]:
+    """Return what was changed alike for all machines, unless the shared file has changed it too."""
+    found = []
+    for address, machine in machines.items():
+        last, current = map(variables.parse, machine)
+        new = variables.parse(templates.render_settings(plan, address, shared))
+        found.append(
+            {
+                (name, current.get(name, ""))
+                for name in last | current
+                if current.get(name, "") != last.get(name, "") == new.get(name, "")
+                # A single machine has nobody to show that its address is not for all.
+                and not re.search(rf"(?<![\w.]){re.escape(address)}(?!\w)", current.get(name, ""))
+            }
+        )
+    return {
+        name: value
+        for name, value in sorted(set.intersection(*found) if found else ())
+        if not (_IDENTITY.fullmatch(name) or _is_mistyped(name) or name == "ETCD_JOIN")
+    }
+
+
+def _find_disputes(
+    settings: Mapping[str, Mapping[str, str]], shared: Mapping[str, str]
+) -> list[str]:
+    disputes = []
+    for name in _ACCESS:
+        values = {address: own.get(name) or "off" for address, own in settings.items()}
+        if name not in shared and len({*values.values()}) > 1:
+            disputes.append(f"{name} is " + ", ".join(f"{v} on {k}" for k, v in values.items()))
+    return disputes
+
+
+def _validate(settings: Mapping[str, str], place: str) -> None:
+    """Apply the member's own rules. They read no files. Raises: ConfigError."""
+    if settings.get("ETCD_CONFIG_FILE"):
+        return
+    line = sources.CommandLine()
+    try:
+        known = {name: value for name, value in settings.items() if name in _FLAGS}
+        sources.read_environment(line, known, logs_used=False)
+        Config(**sources.values_of_command_line(line))
+    except ConfigError as error:
+        raise ConfigError(f"a member would not start: {error}; correct {place}") from None

@@ -1,0 +1,130 @@
+"""A setting of the cluster is stated once, and a new machine gets it too."""
+
+import json
+import shutil
+from pathlib import Path
+
+import pytest
+
+from tests.cli.init.commands import MACHINES, files_in, init, sourced, try_init
+
+NEW = "10.0.1.13"
+SHARED = Path("prod/cluster.env")
+PASSWORD_LINE = "ETCD_ROOT_PASSWORD_FILE=/etc/etcdpy/root-password\n"
+
+
+@pytest.fixture(autouse=True)
+def folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    init("prod", *MACHINES)
+
+
+@pytest.fixture
+def former_folder():
+    """The previous release wrote no shared file, and no setting from it."""
+    SHARED.write_text("")
+    init("prod")
+    SHARED.unlink()
+
+
+def settings(address):
+    return sourced(f"prod/{address}/etcdpy.env")
+
+
+def edit(addresses, added="", removed=""):
+    for address in addresses:
+        path = Path("prod", address, "etcdpy.env")
+        path.write_text(path.read_text().replace(removed, "") + added)
+
+
+def share(text, **options):
+    SHARED.write_text(SHARED.read_text() + text, **options)
+
+
+def test_a_shared_line_adds_replaces_or_removes_a_setting_on_every_machine():
+    lines = "AWS_REGION='a b'\nETCD_AUTO_COMPACTION_RETENTION=2h\nETCD_ENABLE_CONSOLE=\n"
+    before = settings(MACHINES[0])
+    share(lines, encoding="utf-8-sig", newline="\r\n")
+    assert "keeps its own" not in init("prod", NEW)
+    for own in map(settings, (*MACHINES, NEW)):
+        assert (own["AWS_REGION"], own["ETCD_AUTO_COMPACTION_RETENTION"]) == ("a b", "2h")
+        assert "ETCD_ENABLE_CONSOLE" not in own
+    SHARED.write_text(SHARED.read_text().replace(lines, ""))
+    init("prod", "--remove", NEW)
+    assert settings(MACHINES[0]) == before
+
+
+def test_a_shared_backup_is_encrypted_and_writable():
+    share("ETCD_BACKUP_URL=/srv/backup\n")
+    assert "which replaces --backup-url" in init("prod", "--backup-url", "/mnt/other")
+    assert settings(MACHINES[0])["ETCD_BACKUP_KEY_FILE"] == "/etc/etcdpy/backup.key"
+    assert "ReadWritePaths=-/srv/backup\n" in Path("prod/10.0.1.10/etcdpy.service").read_text()
+
+
+@pytest.mark.parametrize(
+    ("line", "cause"),
+    [
+        ("ETCD_CLIENT_CERT_AUHT=true", "did you mean ETCD_CLIENT_CERT_AUTH?"),
+        ("CLIENT_CERT_AUTH=true", "did you mean ETCD_CLIENT_CERT_AUTH?"),
+        ("export ETCD_SNAPSHOT_COUNT=5", "line 7: write it as NAME=VALUE"),
+        ("ETCD_SNAPSHOT_COUNT = 5", "write it as NAME=VALUE"),
+        ("AWS_REGION=a # b", "put it on its own line"),
+        ("ETCD_NAME=a", "differs between machines"),
+        ("ETCD_ROOT_PASSWORD=a", "the password is in prod/root-password"),
+        ("ETCD_SNAPSHOT_COUNT=many", 'invalid value "many" for ETCD_SNAPSHOT_COUNT'),
+        ("ETCD_HEARTBEAT_INTERVAL=900", "at least as 5 times"),
+    ],
+)
+def test_a_mistake_gets_its_cause_and_changes_nothing(line, cause):
+    share(f"{line}\n")
+    before = files_in(Path("prod"))
+    code, output = try_init("prod", NEW)
+    assert (code, files_in(Path("prod"))) == (1, before)
+    assert cause in output
+
+
+@pytest.mark.usefixtures("former_folder")
+def test_the_edits_of_all_machines_are_taken_over_and_printed():
+    edit(MACHINES, "AWS_SECRET_ACCESS_KEY=hidden\nETCD_TRUSTED_CA_FILE=/etc/ca\n", PASSWORD_LINE)
+    edit(MACHINES[:1], "ETCD_SNAPSHOT_COUNT=5000\n")
+    before = [settings(one) | {"ETCD_JOIN": ""} for one in MACHINES]
+    output = init("prod", NEW)
+    assert "  ETCD_ROOT_PASSWORD_FILE=\n  ETCD_TRUSTED_CA_FILE=/etc/ca\n" in output
+    assert "hidden" not in output
+    assert [settings(one) | {"ETCD_JOIN": ""} for one in MACHINES] == before
+    assert settings(NEW).keys() == settings(MACHINES[1]).keys()
+    assert "All machines have" not in init("prod")
+
+
+def test_the_address_of_a_single_machine_is_not_taken_over():
+    init("one", "db1")
+    path = Path("one/db1/etcdpy.env")
+    path.write_text(path.read_text() + "ETCD_CERT_FILE=/etc/db1.pem\nETCD_MAX_WALS=9\n")
+    init("one", "db2")
+    new = sourced("one/db2/etcdpy.env")
+    assert (new["ETCD_CERT_FILE"], new["ETCD_MAX_WALS"]) == ("/etc/etcdpy/member.pem", "9")
+
+
+@pytest.mark.parametrize("is_rebuilt", [False, True])
+def test_a_new_machine_waits_for_a_choice_if_the_others_disagree_about_access(is_rebuilt):
+    edit(MACHINES[:1], removed=PASSWORD_LINE)
+    assert "The machines disagree" in init("prod", "--renew")
+    if is_rebuilt:
+        shutil.rmtree(f"prod/{MACHINES[2]}")
+    address = MACHINES[2] if is_rebuilt else NEW
+    code, output = try_init("prod", address)
+    assert (code, Path("prod", address).exists()) == (1, False)
+    assert "ETCD_ROOT_PASSWORD_FILE is off on 10.0.1.10, /etc/etcdpy/root-password on" in output
+    share("ETCD_ROOT_PASSWORD_FILE=\n")
+    init("prod", address)
+    assert not any("ETCD_ROOT_PASSWORD_FILE" in settings(one) for one in (*MACHINES, address))
+
+
+def test_peers_of_a_new_cluster_may_connect_from_any_address():
+    assert settings(MACHINES[0])["ETCD_PEER_SKIP_CLIENT_SAN_VERIFICATION"] == "true"
+
+
+@pytest.mark.usefixtures("former_folder")
+def test_a_former_folder_keeps_its_settings_and_its_format():
+    assert "No machine's folder in prod has changed" in init("prod")
+    assert len(json.loads(Path("prod/cluster.json").read_text())) == 5
