@@ -476,7 +476,7 @@ host-whitelist: '*'
 # File with the password of the user `root`. Before the member serves clients, it creates that user
 # and enables authentication on each API that has none, and leaves v2's `guest` no permissions. An
 # API that has authentication is not changed. Not an etcd flag.
-root-password-file: ''
+# root-password-file: 'root-password'
 
 # Type of v3 authentication token: `simple`, or `jwt` with the options sign-method, priv-key,
 # pub-key and ttl, as in `jwt,sign-method=RS256,priv-key=FILE`.

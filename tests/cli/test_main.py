@@ -433,3 +433,44 @@ def test_a_repeated_url_or_log_output_counts_once(run, started) -> None:
     url = "http://127.0.0.1:1"
     assert run(f"--listen-peer-urls={url},{url}", "--log-outputs=default,default").code == 0
     assert (started[0].listen_peer_urls, started[0].log_outputs) == ((url,), ("default",))
+
+
+def run_with_password_file(words: str, variable: str, text: str) -> int:
+    Path("c.yml").write_text(f"name: a\n{text}")
+    environ = {} if "--root-password-file" in words else {"ETCD_ROOT_PASSWORD_FILE": variable}
+    return main._run_member_command(words.split(), environ)
+
+
+@pytest.mark.parametrize(
+    ("words", "variable", "text"),
+    [
+        ("--root-password-file=", "", ""),
+        ("--config-file=c.yml --root-password-file=", "", ""),
+        ("--config-file=c.yml --root-password-file=pw", "", ""),
+        ("--config-file=c.yml --root-password-file=pw", "", "root-password-file: ''"),
+        ("--config-file=c.yml --root-password-file=pw", "", "root-password-file: other"),
+        ("--config-file=c.yml", "pw", ""),
+    ],
+)
+def test_a_root_password_file_that_would_be_ignored_stops_the_start(
+    words: str, variable: str, text: str, started: list[Config], capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert (run_with_password_file(words, variable, text), started) == (1, [])
+    assert re.search("root-password-file( is empty|: pw)", capsys.readouterr().err)
+
+
+@pytest.mark.parametrize(
+    ("words", "variable", "text", "used"),
+    [
+        ("", "", "", ""),
+        ("--config-file=c.yml", "", "root-password-file: ''", ""),
+        ("--config-file=c.yml --root-password-file=./pw", "", "root-password-file: pw", "pw"),
+        ("--config-file=c.yml --root-password-file=", "", "root-password-file: pw", "pw"),
+        ("--config-file=c.yml", "other", "root-password-file: pw", "pw"),
+    ],
+)
+def test_a_member_starts_if_it_is_protected_or_was_not_asked_to_be(
+    words: str, variable: str, text: str, used: str, started: list[Config]
+) -> None:
+    assert run_with_password_file(words, variable, text) == 0
+    assert started[0].root_password_file == used

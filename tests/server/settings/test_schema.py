@@ -44,6 +44,12 @@ def test_the_example_gives_the_defaults(caplog: pytest.LogCaptureFixture) -> Non
     assert not caplog.messages
 
 
+def test_the_example_does_not_override_a_root_password_file_above_it(tmp_path: Path) -> None:
+    path = tmp_path / "etcd.yml"
+    path.write_text(f"root-password-file: secret\n{EXAMPLE.read_text()}")
+    assert yaml_file.values_of_file(str(path))["root_password_file"] == "secret"
+
+
 def test_the_configurations_in_the_manual_and_the_deployments_are_valid() -> None:
     texts = [
         (path, block)
