@@ -1,4 +1,4 @@
-"""The blocking HTTP/1.1 client of the commands, with one connection per request.
+"""The blocking HTTP/1.1 client of the commands, by default with one connection per request.
 
 `http.client` is slow to import. Source: spec/v2/etcdctl2.md sections 1 and 2, for the error texts.
 """
@@ -21,6 +21,8 @@ _READ_BYTES = 256 * 1024
 _HEAD_BYTES_MAX = 1024 * 1024
 _OK = 200
 _NO_CONTENT = 204
+#: A server may close an idle connection at any moment, and a write must not be sent twice.
+_IDLE_S_MAX = 1.0
 _NO_RESPONSE = "remote end closed connection without response"
 
 
@@ -93,8 +95,43 @@ class Limits(NamedTuple):
     body_bytes_max: int | None = None  # a longer body is truncated, unless it goes to a file
 
 
+class KeepAlive:
+    """Holds the connection between the requests of one thread, which saves their TLS handshakes."""
+
+    def __init__(self) -> None:
+        self._idle: tuple[str, socket.socket, float] | None = None
+
+    def put(self, server: Server, sock: socket.socket) -> None:
+        """Keep a connection whose last response has been read completely."""
+        self._idle = (self._name(server), sock, time.monotonic())
+
+    def take(self, server: Server) -> socket.socket | None:
+        """Return the connection if it is to this server and was just used. Otherwise close it."""
+        if self._idle is not None:
+            name, sock, since_s = self._idle
+            if name == self._name(server) and time.monotonic() - since_s < _IDLE_S_MAX:
+                self._idle = None
+                return sock
+        self.close()
+        return None
+
+    def close(self) -> None:
+        """Close the connection, if there is one."""
+        if self._idle is not None:
+            self._idle[1].close()
+            self._idle = None
+
+    @staticmethod
+    def _name(server: Server) -> str:
+        return f"{server.tls is None} {server.host} {server.port} {server.socket_path}"
+
+
 def send_request(
-    server: Server, request: HttpRequest, limits: Limits, file: IO[bytes] | None = None
+    server: Server,
+    request: HttpRequest,
+    limits: Limits,
+    file: IO[bytes] | None = None,
+    keep_alive: KeepAlive | None = None,
 ) -> Response:
     """Send a request and read the response.
 
@@ -105,28 +142,38 @@ def send_request(
     head_deadline_s = limits.deadline_s
     if limits.head_s is not None:
         head_deadline_s = _least(head_deadline_s, time.monotonic() + limits.head_s)
-    with _connect(server, head_deadline_s, limits.connect_s) as sock:
+    with ExitStack() as stack:
+        kept = keep_alive.take(server) if keep_alive else None
+        sock = stack.enter_context(kept or _connect(server, head_deadline_s, limits.connect_s))
         connection = _Connection(sock, head_deadline_s, limits.silence_s)
-        connection.send(_encode(server, request))
+        connection.send(_encode(server, request, closes=keep_alive is None))
         status, headers = _read_head(connection)
         connection.deadline_s = limits.deadline_s
         pieces = _read_body(connection, status, headers)
         if file is None or status != _OK:
-            return Response(status, headers, _join(pieces, limits.body_bytes_max))
+            body = _join(pieces, limits.body_bytes_max)
+            is_open = headers.get("connection", "").lower() != "close"
+            # A chunked body leaves its trailer unread. The response to a write is rarely that long.
+            if keep_alive and is_open and headers.get("content-length") == str(len(body)):
+                keep_alive.put(server, sock)
+                stack.pop_all()
+            return Response(status, headers, body)
         file.seek(0)
         file.truncate()
         file.writelines(pieces)
         return Response(status, headers, b"")
 
 
-def _encode(server: Server, request: HttpRequest) -> bytes:
+def _encode(server: Server, request: HttpRequest, *, closes: bool) -> bytes:
     target = server.prefix + request.target or "/"
     head = f"{request.method} {target} HTTP/1.1\r\nHost: {server.authority}\r\n"
     if request.body is not None:
         head += f"Content-Type: {request.media_type}\r\nContent-Length: {len(request.body)}\r\n"
     if request.login:
         head += f"Authorization: Basic {b2a_base64(request.login, newline=False).decode()}\r\n"
-    return os.fsencode(f"{head}Connection: close\r\n\r\n") + (request.body or b"")
+    if closes:
+        head += "Connection: close\r\n"
+    return os.fsencode(f"{head}\r\n") + (request.body or b"")
 
 
 def _connect(server: Server, deadline_s: float | None, step_s: float | None) -> socket.socket:

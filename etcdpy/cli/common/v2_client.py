@@ -10,7 +10,15 @@ import time
 from collections.abc import Callable, Sequence
 from typing import IO, Any, Final, NamedTuple
 
-from etcdpy.cli.common.http1 import HttpError, HttpRequest, Limits, Response, Server, send_request
+from etcdpy.cli.common.http1 import (
+    HttpError,
+    HttpRequest,
+    KeepAlive,
+    Limits,
+    Response,
+    Server,
+    send_request,
+)
 
 _SERVER_ERROR = 500
 #: The API writes this escape for each byte that is not UTF-8. A real U+FFFD is not escaped.
@@ -53,6 +61,7 @@ class V2Client:
         """
         self.endpoints = list(endpoints)
         self.login = login
+        self.keep_alive: KeepAlive | None = None
         self._locate = locate
         self._rounds = rounds
         self._redirects_max = redirects_max
@@ -97,7 +106,7 @@ class V2Client:
         for _ in range(self._redirects_max + 1):
             if self._trace is not None:
                 self._trace(base + request.target, request)
-            response = send_request(self._locate(base), request, limits, file)
+            response = send_request(self._locate(base), request, limits, file, self.keep_alive)
             location = response.headers.get("location")
             if not self._redirects_max or response.status // 100 != 3 or not location:
                 return response

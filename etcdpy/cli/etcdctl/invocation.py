@@ -193,8 +193,10 @@ class Invocation:
         for flag in GLOBAL_FLAGS:
             if flag not in (CONTEXT, HELP):
                 value = flag.show(self.options.value(flag.name))
-                if flag.name == "auth-jwt-token" and value:
+                if flag.name in ("auth-jwt-token", "password") and value:
                     value = "****"
+                elif flag.name == "user" and ":" in value:
+                    value = value.partition(":")[0] + ":****"
                 print(f"{_VARIABLE}{_upper(flag.name)}={value}", file=sys.stderr)
 
 

@@ -4,12 +4,14 @@ It tries the members in random order and follows redirects.
 Source: spec/v2/etcdctl2.md sections 1 and 2.
 """
 
+import copy
 import json
 import os
 import re
 import sys
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, closing, contextmanager
 from functools import partial
 from typing import Any, NamedTuple
 
@@ -25,6 +27,8 @@ from etcdpy.http.grpc.endpoints import tls_or_default
 _PORTS = {"http": 80, "https": 443}
 _REDIRECTS_MAX = 9  # so that at most ten requests are sent
 _OK, _UNAUTHORIZED = 200, 401
+#: In the JSON of a user. A form has no quotation marks, because it escapes them.
+_PASSWORD = r'("password": ?)"(?:[^"\\]|\\.)+"'
 SERVER_FAILED = 4
 _UNPUBLISHED = (
     "etcd cluster has no published client endpoints.\n"
@@ -106,8 +110,21 @@ class Client(V2Client):
         #: Returns the credentials to use where the guest is rejected.
         self.other_login: Callable[[], bytes] | None = None
 
-    def try_https(self, endpoints: Sequence[str]) -> bool:
-        """Return whether the first of these endpoints that is up has TLS; if so, use https.
+    @contextmanager
+    def for_threads(self, count: int) -> "Iterator[list[Client]]":
+        """Yield a copy for each thread, with its own connection, login and order of endpoints.
+
+        A member may handle their requests one after the other, so each waits longer for it.
+        """
+        clients = [copy.copy(self) for _ in range(count)]
+        with ExitStack() as stack:
+            for client in clients:
+                client._request_timeout_s *= count  # noqa: SLF001 - a copy of this object
+                client.keep_alive = stack.enter_context(closing(http1.KeepAlive()))
+            yield clients
+
+    def try_https(self, endpoints: Sequence[str]) -> None:
+        """Use https for these endpoints if the first of them that is up has TLS.
 
         If its handshake fails, https only serves to name the reason, so working http is preferred.
         """
@@ -122,12 +139,11 @@ class Client(V2Client):
                 from etcdpy.cli.etcdctl.client.diagnostics import proves_tls
 
                 if error.os_error is None or not proves_tls(error.os_error):
-                    return False
+                    return
                 if any(self._is_serving(one, limits) for one in endpoints):
-                    return False
+                    return
             self.endpoints = [secure.get(one, one) for one in self.endpoints]
-            return True
-        return False
+            return
 
     def _is_serving(self, url: str, limits: Limits) -> bool:
         request = http1.HttpRequest("GET", "/version")
@@ -147,7 +163,7 @@ class Client(V2Client):
         if not found:
             given = ",".join(self.endpoints)
             raise CtlError(_UNPUBLISHED.format(given), SERVER_FAILED)
-        if _are_https(self.endpoints) and not _are_https(found):
+        if are_https(self.endpoints) and not are_https(found):
             self.other_login = None  # v3 keeps to the given URLs, so its password always has TLS
         self.endpoints = sorted(found, key=lambda _: os.urandom(4))
 
@@ -200,7 +216,8 @@ class Client(V2Client):
         return Limits(head_s=head_s, deadline_s=self.deadline_s)
 
 
-def _are_https(urls: Sequence[str]) -> bool:
+def are_https(urls: Sequence[str]) -> bool:
+    """Return whether all of these URLs have TLS."""
     return all(url.startswith("https://") for url in urls)
 
 
@@ -210,7 +227,8 @@ def _to_http(request: V2Request) -> http1.HttpRequest:
 
 
 def _print_curl_command(url: str, request: http1.HttpRequest) -> None:
-    data = "" if request.body is None else f" -d {go_quote(os.fsdecode(request.body))}"
+    body = re.sub(_PASSWORD, r'\1"****"', os.fsdecode(request.body or b""))
+    data = "" if request.body is None else f" -d {go_quote(body)}"
     print(f"cURL Command: curl -X {request.method} {url}{data}", file=sys.stderr)
 
 

@@ -9,13 +9,14 @@ import os
 import sys
 from collections.abc import Callable
 from functools import cache, cached_property
+from threading import Lock
 
 from etcdpy.base.go.durations import NS_PER_S
 from etcdpy.base.lazy import ssl
 from etcdpy.base.variables import find_leftover
 from etcdpy.cli.common.flags import Options
 from etcdpy.cli.etcdctl.errors import NO_CONNECTION, CtlError
-from etcdpy.cli.etcdctl.v2.client import Client, RequestError, full_endpoint
+from etcdpy.cli.etcdctl.v2.client import Client, RequestError, are_https, full_endpoint
 
 _DEFAULT = "127.0.0.1:2379,127.0.0.1:4001"
 _V3_TLS_VARIABLES = ("ETCDCTL_CERT", "ETCDCTL_KEY", "ETCDCTL_CACERT")
@@ -61,10 +62,13 @@ class Invocation:
         request_s = self.settings.number("timeout") / NS_PER_S
         is_verbose = self.settings.is_on("debug")
         client = Client(endpoints, tls, user, request_s, is_verbose=is_verbose)
-        if any(map(os.environ.get, _V3_TLS_VARIABLES)):
-            bare = [url for url, text in zip(endpoints, given, strict=True) if "://" not in text]
-            if bare and not client.try_https(bare):
-                return client  # v3 would not send its password without TLS
+        has_tls_files = any(map(os.environ.get, _V3_TLS_VARIABLES))
+        bare = [url for url, text in zip(endpoints, given, strict=True) if "://" not in text]
+        if has_tls_files and bare:
+            client.try_https(bare)
+        v3_endpoints = os.environ.get("ETCDCTL_ENDPOINTS", "").replace(" ", "").split(",")
+        if (has_tls_files or are_https(v3_endpoints)) and not are_https(client.endpoints):
+            return client  # v3's password is meant for a cluster with TLS
         if not user and "username" not in self.settings.given:
             client.other_login = _find_v3_login()
         return client
@@ -148,4 +152,10 @@ def _find_v3_login() -> Callable[[], bytes] | None:
             return b""
         return os.fsencode(f"{user}:{prompts.read_password('Password: ')}")
 
-    return cache(read)
+    cached, lock = cache(read), Lock()
+
+    def read_once() -> bytes:
+        with lock:  # the threads of an import share one prompt
+            return cached()
+
+    return read_once

@@ -6,10 +6,13 @@ modified index. `version` is `LOSSY` if the server could not return the exact va
 """
 
 import os
+import re
 import sys
 import time
-from collections import ChainMap
+from collections import ChainMap, deque
 from collections.abc import Iterator, Mapping
+from concurrent.futures import Future, ThreadPoolExecutor
+from itertools import cycle
 from typing import Final
 
 from etcdpy.cli.common.v2_client import parse_json
@@ -28,9 +31,15 @@ NOT_A_DIRECTORY: Final = "104:"
 CONFLICTS: Final = (NOT_FOUND, "101:", "102:", NOT_A_DIRECTORY, "105:")
 _NOT_EMPTY: Final = "108:"
 LOSSY: Final = -1
+#: Each writer is a thread with a connection. A member commits their writes with one disk sync.
+_WRITERS_MAX: Final = 16
+#: The name that a POST gives to a node, and the directory before it.
+_IN_ORDER: Final = re.compile(rb"(.*/)\d{20}/?", re.DOTALL)
 
 #: By name. The root is never among them.
 Nodes = dict[bytes, KeyValue]
+#: A change, and whether it was made.
+_Started = tuple[Change, Future[bool]]
 
 
 def is_directory(name: bytes) -> bool:
@@ -179,31 +188,67 @@ def _removals(names: set[bytes], current: Nodes) -> list[Change]:
 
 
 def write_changes(client: Client, changes: list[Change], counts: ChangeCounts) -> None:
-    """Write changes one by one, and stop at a conflict. Raises: CtlError, RequestError."""
+    """Write several changes at a time, and stop at a conflict. Raises: CtlError, RequestError."""
     for change in changes:
         if not is_text(change.key):
             raise CtlError(f"--prune cannot remove {shown(change.key)}, whose name is not UTF-8")
-    progress, ends_s = Progress("{} keys".format), dict[bytes, float]()
-    written = {change.key for change in changes if change.value is not None}
-    try:
-        for change in changes:
-            _check_not_expired(change.key, ends_s)
-            if change.lease and is_directory(change.key):
-                ends_s[change.key] = time.monotonic() + change.lease
-            if _write(client, change):
-                counts.count(change)
-            else:
-                text = f"{printable(change.key)} was not removed, because it has hidden or new keys"
-                if change.key[:-1] in written:
-                    raise CtlError(text)
-                print(text, file=sys.stderr)
-            progress.add(1)
-    except (CtlError, RequestError):
-        progress.end()
+    progress, errors = Progress("{} keys".format), list[BaseException]()
+    for change, outcome in _write_concurrently(client, changes):
+        if error := outcome.exception():
+            errors.append(error)
+        elif outcome.result():
+            counts.count(change)
+        progress.add(1)
+    progress.end()
+    if errors:
         if counts.total:
             print(f"{counts.total} changes were applied before the error", file=sys.stderr)
-        raise
-    progress.end()
+        raise errors[0]
+
+
+def _write_concurrently(client: Client, changes: list[Change]) -> Iterator[_Started]:
+    """Yield the started changes in order, until one has failed.
+
+    The caller must wait for each outcome, because the next change uses the same client.
+    """
+    ends_s, pending = dict[bytes, float](), deque[_Started]()
+    written = {change.key for change in changes if change.value is not None}
+
+    def write(own: Client, change: Change, earlier: list[Future[bool]]) -> bool:
+        for outcome in earlier:
+            outcome.result()  # this change fails with it
+        _check_not_expired(change.key, ends_s)
+        if change.lease and is_directory(change.key):
+            ends_s[change.key] = time.monotonic() + change.lease
+        if _write(own, change):
+            return True
+        text = f"{printable(change.key)} was not removed, because it has hidden or new keys"
+        if change.key[:-1] in written:
+            raise CtlError(text)
+        print(text, file=sys.stderr)
+        return False
+
+    count = min(_WRITERS_MAX, len(changes))
+    with client.for_threads(count) as clients, ThreadPoolExecutor(_WRITERS_MAX) as pool:
+        for change, own in zip(changes, cycle(clients)):
+            if len(pending) == _WRITERS_MAX:
+                yield (oldest := pending.popleft())
+                if oldest[1].exception():
+                    break
+            earlier = [outcome for other, outcome in pending if _must_follow(change, other)]
+            pending.append((change, pool.submit(write, own, change, earlier)))
+        yield from pending
+
+
+def _must_follow(change: Change, earlier: Change) -> bool:
+    """Return whether a change has to wait for one that precedes it in the plan."""
+    if change.value is None or earlier.value is None:
+        return True  # a removal makes room, or is only safe once all else is written
+    if is_directory(earlier.key) and change.key.startswith(earlier.key):
+        return True
+    # A consumer may take the keys of a queue in the order of their indexes or events.
+    first, second = (_IN_ORDER.fullmatch(one.key) for one in (earlier, change))
+    return bool(first and second and first[1] == second[1])
 
 
 def shown(name: bytes) -> str:

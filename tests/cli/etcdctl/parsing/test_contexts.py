@@ -45,6 +45,19 @@ def test_settings_are_applied_in_order_of_precedence(
     assert (done, shown in err.decode()) == (code, True), err
 
 
+@pytest.mark.parametrize(
+    ("variables", "shown"),
+    [
+        ({"ETCDCTL_USER": "root:hunter:2"}, "ETCDCTL_USER=root:****\n"),
+        ({"ETCDCTL_USER": "root", "ETCDCTL_PASSWORD": "hunter"}, "ETCDCTL_PASSWORD=****\n"),
+    ],
+)
+def test_debug_masks_the_password(variables: dict[str, str], shown: str) -> None:
+    flags = [f"--endpoints=127.0.0.1:{free_port()}", "--dial-timeout=1ms", "--command-timeout=1ms"]
+    err = run(["get", "k", "--debug", *flags], variables, b"", "/")[2].decode()
+    assert (shown in err, "hunter" in err) == (True, False)
+
+
 def test_v2_commands_and_flags_get_a_hint() -> None:
     assert b"in v3: put" in run(["set", "a", "b"], {}, b"", "/")[2]
     flags = [f"--endpoints=127.0.0.1:{free_port()}", "--recursive"]

@@ -2,14 +2,17 @@
 
 import json
 import time
+from threading import Barrier
 from types import SimpleNamespace
 
 import pytest
 
+from etcdpy.cli.common import http1
 from etcdpy.cli.etcdctl.v2 import tree_changes, trees
 from tests.cli.etcdctl.cluster import LEAVES_SOCKETS
 from tests.cli.etcdctl.in_process import run
 from tests.cli.etcdctl.v2.our_etcdctl import OurCtl
+from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, Member
 
 pytest_plugins = ("tests.harness.plugin",)
@@ -215,6 +218,58 @@ def test_a_directory_that_expires_meanwhile_does_not_become_permanent(ctl, monke
     text = '{"keys": {"/brief/": "", "/brief/key": "1"}, "ttls": {"/brief/": 5000}}'
     assert "/brief/ expired during the import" in load(ctl, text, code=1)
     assert ctl("ls", "/brief") == ""
+
+
+def test_keys_are_written_concurrently(ctl, monkeypatch):
+    barrier, put = Barrier(4, timeout=DEADLINE_S), tree_changes.put_once
+
+    def put_together(client, key, value, *rest):
+        if value is not None:
+            barrier.wait()
+        put(client, key, value, *rest)
+
+    monkeypatch.setattr(tree_changes, "put_once", put_together)
+    keys = {"/together/": ""} | {f"/together/key{number}": "1" for number in range(4)}
+    assert load(ctl, json.dumps({"keys": keys})).startswith("5 added")
+
+
+@pytest.mark.parametrize(("idle_s_max", "is_reused"), [(float("inf"), True), (0, False)])
+def test_an_import_reuses_a_connection_unless_it_was_idle(ctl, monkeypatch, idle_s_max, is_reused):
+    connect, calls = http1._connect, []
+    monkeypatch.setattr(http1, "_connect", lambda *given: calls.append(1) or connect(*given))
+    monkeypatch.setattr(http1, "_IDLE_S_MAX", idle_s_max)
+    top = f"/reused-{is_reused}/"
+    keys = {f"{top}key{number}": "1" for number in range(40)}
+    assert load(ctl, json.dumps({"prefix": top, "keys": keys})).startswith("40 added")
+    assert (len(calls) < 20) == is_reused
+
+
+def test_directories_and_in_order_keys_are_written_in_order(ctl):
+    queue = [f"/ordered/queue/{number:020}" for number in range(40)]
+    directories = [f"/ordered/{name}/" for name in "abcdefghij"]
+    keys = dict.fromkeys([*queue, *directories, *(f"{one}key" for one in directories)], "")
+    text = {"prefix": "/ordered/", "keys": keys, "ttls": dict.fromkeys(directories, 9000)}
+    assert load(ctl, json.dumps(text)).startswith("60 added")
+    *timed, last = ctl.json("ls", "--recursive", "--sort", "/ordered")["node"]["nodes"]
+    assert all("ttl" in node for node in timed)
+    indexes = [node["createdIndex"] for node in last["nodes"]]
+    assert indexes == sorted(indexes)
+
+
+def test_a_failed_import_counts_every_write_and_removes_nothing(ctl, monkeypatch):
+    ctl("set", "/failed/old", "1")
+    keys = {f"/failed/key{number:02}": "ours" for number in range(60)}
+
+    def write_late(*arguments):
+        ctl.member.request("PUT", "/v2/keys/failed/key10", {"value": "theirs"})
+        tree_changes.write_changes(*arguments)
+
+    monkeypatch.setattr(trees, "write_changes", write_late)
+    shown = load(ctl, json.dumps({"prefix": "/failed/", "keys": keys}), "--prune", code=1)
+    stored = tree(ctl, "/failed")
+    count = [*stored.values()].count(("ours", False))
+    assert shown.startswith(f"{count} changes were applied before the error\n")
+    assert ("/failed/key10" in shown, "/old" in stored, 10 <= count < 30) == (True, True, True)
 
 
 def test_a_name_that_the_api_replaces_fails_the_export(ctl):

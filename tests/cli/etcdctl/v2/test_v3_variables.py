@@ -121,3 +121,24 @@ def test_a_password_for_https_is_not_sent_to_an_advertised_http_url(plain, files
         login = {"ENDPOINTS": member.start().client_url, "CACERT": files.authority.path}
         assert v2("set /public/a 1", USER="root:pw", **login)[0] == 0
         assert v2("set /a 1", USER="root:pw", **login)[0] == 4
+
+
+def test_a_password_for_tls_is_not_sent_to_another_plain_endpoint(plain, secure, files):
+    url, ca = plain.client_url, files.authority.path
+    for line, variables in (
+        (f"--endpoints {url}", {"ENDPOINTS": secure.client_url}),
+        (f"--endpoints {url}", {"CACERT": ca}),
+        (f"--endpoints {url},{secure.client_url} --no-sync", {"CACERT": ca}),
+        ("", {"ENDPOINTS": url, "CACERT": ca}),
+    ):
+        code, _, err = v2(f"{line} set /a 1", USER="root:pw", **variables)
+        assert (code, "Insufficient credentials" in err) == (4, True), variables
+        assert v2(f"{line} -u root:pw set /a 1", USER="root:pw", **variables)[0] == 0
+    assert v2(f"--endpoints {url} set /a 1", USER="root:pw")[0] == 0
+
+
+def test_debug_shows_no_password(plain):
+    login = {"ENDPOINTS": plain.client_url, "USER": "root:pw"}
+    for line in ('user add bob:a"hunter\\', "user passwd bob"):
+        code, _, err = v2(f"--debug {line}", b"hunter\n", **login)
+        assert (code, "****" in err, "hunter" in err, "root:pw" in err) == (0, True, False, False)
