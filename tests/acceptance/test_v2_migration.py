@@ -1,4 +1,4 @@
-"""The guide's move of a v2 cluster works as written, from Debian's etcd to etcdpy and back.
+"""The guide's move of a v2 cluster works as written, from Debian's etcd to etcdpy, back, and again.
 
 Three members with TLS and v2 users serve Patroni, a python-etcd lock with a waiter, a producer
 and a watcher. None of these clients is stopped or reconfigured on the way to etcdpy.
@@ -184,7 +184,7 @@ def team(tmp_path: Path) -> Iterator[Team]:
     (tmp_path / "passwords.json").write_text(json.dumps(PASSWORDS))
     try:
         with preferring("3.4"):
-            machines.start_etcd(2379, "default")
+            machines.start_etcd(2379)
             machines.run(FILL)
             yield Team(machines)
     finally:
@@ -218,25 +218,39 @@ def wait_for_leader_key(team: Team, pair: Pair) -> None:
     pair.primary.wait(is_renewed, DEADLINE_S, "the leader key is renewed")
 
 
+def stop_one_member(team: Team) -> None:
+    """Follow steps 2 to 4."""
+    checks = team.follow("flock")
+    assert (checks.count("ready\n"), '"patroni"' in checks) == (3, True), checks
+    team.follow("pause --wait")
+    output = team.follow("quorum=true")
+    assert ("Would copy" in output, '"/config"' in output) == (True, True), output
+
+
+def switch(team: Team, pair: Pair) -> float:
+    """Follow steps 5, 6 and 8, and return for how many seconds no member served."""
+    began_s = time.monotonic()
+    team.follow("import /var/lib/etcd/default")
+    pause_s = time.monotonic() - began_s
+    team.follow("cluster status")
+    status = lambda: team.machines.run(". prod/root.sh; etcdctl cluster status || :")  # noqa: E731
+    wait_until(lambda: "size 3, 3 voting" in status(), DEADLINE_S, "three voters")
+    wait_for_leader_key(team, pair)
+    team.follow("resume --wait")
+    return pause_s
+
+
 def move_to_etcdpy(team: Team, pair: Pair) -> float:
-    """Follow steps 2 to 6, and return for how many seconds no member served."""
+    """Follow the steps beside running clients, and return for how many seconds no member served."""
     names = ("config", "_private", "queue", "_locks", f"{FOLDER[1:]}/initialize")
     with running(team) as (clients, (producing, watching, waiting)):
         has_waiter = lambda: len(team.get("keys/_locks/job")["node"]["nodes"]) == 2  # noqa: E731
         wait_until(has_waiter, DEADLINE_S, "the lock's waiter")
         clients.wait_for_writes(3)
         before = team.state(*names)
-        team.follow("pause --wait")
-        assert '"/config"' in team.follow("quorum=true")
+        stop_one_member(team)
         clients.wait_for_writes(2)
-        began_s = time.monotonic()
-        team.follow("import /var/lib/etcd/default")
-        pause_s = time.monotonic() - began_s
-        team.follow("cluster status")
-        status = lambda: team.machines.run(". prod/root.sh; etcdctl cluster status || :")  # noqa: E731
-        wait_until(lambda: "size 3, 3 voting" in status(), DEADLINE_S, "three voters")
-        wait_for_leader_key(team, pair)
-        team.follow("resume --wait")
+        pause_s = switch(team, pair)
         assert team.state(*names) == before
         team.check_logins()
 
@@ -273,10 +287,11 @@ def move_back(team: Team, pair: Pair) -> None:
     team.follow("etcdctl export")
     # The pause must also protect a move that takes longer than the leader key lasts.
     time.sleep(TIMES_S["ttl"])
-    team.machines.start_etcd(12379, "new")
+    team.follow("mv /var/lib/etcd/default")
+    team.machines.start_etcd(12379)
     team.follow("_index")
     team.follow("etcdctl import")
-    team.machines.start_etcd(2379, "new")
+    team.machines.start_etcd(2379)
     wait_for_leader_key(team, pair)
     team.follow("resume --wait")
     assert without_indexes(team.state(*names)) == without_indexes(before)
@@ -286,6 +301,21 @@ def move_back(team: Team, pair: Pair) -> None:
     assert [job["value"] for job in jobs] == [f"job{number}" for number in range(1, 8)]
     first, second = (etcd.Lock(team.new_client(), "job") for _ in range(2))
     assert (first.acquire(blocking=False), second.acquire(blocking=False)) == (True, False)
+
+
+def move_again(team: Team, pair: Pair) -> None:
+    names = ("config", "_private", "queue", "events", f"{FOLDER[1:]}/initialize")
+    before = team.state(*names)
+    assert team.follow("flock").count("STOP: etcdpy has old data") == 3
+    team.follow("is-active etcd")
+    team.follow("--no-start")
+    stop_one_member(team)
+    switch(team, pair)
+    assert team.state(*names) == before
+    # A member of the first attempt's cluster would lack this job, which only etcd was given.
+    for host in ("10.0.1.11", "10.0.1.12"):
+        curl = CURL.replace("10.0.1.10", host)
+        assert "job7" in team.machines.run(f"{curl}'/keys/queue?quorum=true'")
 
 
 def check_no_failover(pair: Pair, started: object, values: list[int]) -> None:
@@ -301,7 +331,7 @@ def postmaster_of(pair: Pair) -> list[str]:
     return (pair.primary.directory / "data/postmaster.pid").read_text().splitlines()[:3]
 
 
-def test_a_team_moves_to_etcdpy_and_back(
+def test_a_team_moves_to_etcdpy_back_and_again(
     team: Team, tmp_path: Path, record_property: Callable[[str, object], None]
 ) -> None:
     team.follow("--no-start")
@@ -317,3 +347,5 @@ def test_a_team_moves_to_etcdpy_and_back(
         assert "Etcd Cluster ID changed" in pair.primary.log_text()
         move_back(team, pair)
         check_no_failover(pair, started, [1, 2, 3])
+        move_again(team, pair)
+        check_no_failover(pair, started, [1, 2, 3, 4])

@@ -69,7 +69,7 @@ class Machines:
         text = re.sub(r"10\.0\.1\.1\d", lambda found: ADDRESSES[found[0]], text)
         return re.sub(r"(?<=[: ])(2379|238[01]|12379)\b", lambda port: self._ports[port[0]], text)
 
-    def start_etcd(self, client_port: int, data: str) -> None:
+    def start_etcd(self, client_port: int) -> None:
         """Start or restart etcd on all machines, with TLS for clients and peers."""
         peers = ",".join(f"{host}=https://{host}:2380" for host in ADDRESSES.values())
         for host in ADDRESSES.values():
@@ -82,7 +82,7 @@ class Machines:
                 f" --listen-peer-urls=https://{host}:2380"
                 f" --initial-advertise-peer-urls=https://{host}:2380"
             ).split()
-            flags += [*self._pair.flags(), *self._pair.flags("peer-"), f"--data-dir=etcd/{data}"]
+            flags += [*self._pair.flags(), *self._pair.flags("peer-"), "--data-dir=etcd/default"]
             flags.append(f"--peer-trusted-ca-file={self._authority.path}")
             member = BareMember(Kind.ETCD, self._folder(host), *flags, name="etcd")
             self._services[host, "etcd"] = member
@@ -97,7 +97,7 @@ class Machines:
         for path, local in {
             "/opt/etcdpy/bin/": "",
             "/etc/etcdpy.env": "./etcdpy.env",
-            "/var/lib/": "",
+            "/var/lib/": "./",
             "/mnt/etcdpy-backup": str(self.directory / "backup"),
         }.items():
             text = text.replace(path, local)
@@ -141,6 +141,8 @@ class Machines:
                 (member.directory / "etcdpy").mkdir(exist_ok=True)  # the unit's StateDirectory
                 member.launch()
                 _wait_for(member, READY)
+            case ("is-active", unit):
+                assert self._services[host, unit].is_running
             case ("disable", "--now", unit):
                 service = self._services[host, unit]
                 if service not in self._stopping:

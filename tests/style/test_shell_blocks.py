@@ -71,6 +71,7 @@ _REASONS = {
         "docs/guides/migrate.md": (
             *("--no-start", "pause --wait", "quorum=true", "import /var/lib/etcd/default"),
             *("cluster status", "resume --wait", "etcdctl export", "_index", "etcdctl import"),
+            *("flock", "is-active etcd", "mv /var/lib/etcd/default"),
         ),
     },
     "tests/cli/etcdctl/test_undo_recipe.py runs it": {
@@ -331,7 +332,7 @@ def test_v3_data_is_migrated(machine: Machine, block: str) -> None:
 
 
 @pytest.mark.soak
-@runs("docs/guides/migrate.md", plan="--dry-run", block="default.etcd --name")
+@runs("docs/guides/migrate.md", plan="default.etcd --dry-run", block="default.etcd --name")
 def test_a_directory_of_etcd_is_imported(machine: Machine, plan: str, block: str) -> None:
     shutil.copy(ROOT / "tests/cli/importing/data/etcd-3.7.1.tar.xz", machine.directory)
     machine.run("tar xf etcd-3.7.1.tar.xz")
