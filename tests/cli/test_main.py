@@ -449,7 +449,6 @@ def run_with_password_file(words: str, variable: str, text: str) -> int:
         ("--config-file=c.yml --root-password-file=pw", "", ""),
         ("--config-file=c.yml --root-password-file=pw", "", "root-password-file: ''"),
         ("--config-file=c.yml --root-password-file=pw", "", "root-password-file: other"),
-        ("--config-file=c.yml", "pw", ""),
     ],
 )
 def test_a_root_password_file_that_would_be_ignored_stops_the_start(
@@ -463,6 +462,7 @@ def test_a_root_password_file_that_would_be_ignored_stops_the_start(
     ("words", "variable", "text", "used"),
     [
         ("", "", "", ""),
+        ("--config-file=c.yml", "pw", "", ""),  # an installed member must survive its upgrade
         ("--config-file=c.yml", "", "root-password-file: ''", ""),
         ("--config-file=c.yml --root-password-file=./pw", "", "root-password-file: pw", "pw"),
         ("--config-file=c.yml --root-password-file=", "", "root-password-file: pw", "pw"),

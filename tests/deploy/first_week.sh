@@ -5,29 +5,7 @@
 #   LAB=FOLDER first_week.sh CHECKOUT
 # HOLD=FILE keeps the machines up afterwards, and runs each script that appears under that name, until one calls `finish`.
 # Last line: "first_week: N of M checks hold". Exit 0 only where all do.
-. "${LAB:?must name the folder of the deploy lab}/lib.sh"; enter
-page=start/production-cluster
-
-# This script's own network is the workstation. Machine N has the address 10.0.1.(9 + N).
-ip address add 10.0.1.1/24 dev br0; mkdir backup workstation; chown $uid0:$uid0 backup
-declare -A machine_at
-add_machine() {
-  boot $1; power_off $1; mkdir "$d/m$1/root/mnt/etcdpy-backup"; mount --bind "$d/backup" "$d/m$1/root/mnt/etcdpy-backup"; boot $1
-  on $1 "ip address add 10.0.1.$((9 + $1))/24 dev eth0"; machine_at[10.0.1.$((9 + $1))]=$1
-}
-scp() { local to=${*: -1} one; to=${to#root@}; for one in "${@:2:$#-2}"; do tar -C "$(dirname "$one")" -c "$(basename "$one")" | on "${machine_at[${to%:}]}" 'tar -C /root -x'; done; }
-ssh() { on "${machine_at[${1#root@}]}" "cd; ${*:2}" </dev/null; }
-at_home() { (cd "$d/workstation"; PATH=$src/.venv/bin:$PATH; set -e; eval "$1") 2>&1; }
-# home WHAT WANTED SCRIPT: the script succeeds on the workstation, and its output contains that text
-home() { local out; out=$(at_home "$3" </dev/null; echo "exit $?"); echo "== $1: $out" >>"$d/output.log"; [[ $out == *"$2"*"exit 0" ]] && check "$1" ok ok || check "$1" "$out" "$2"; }
-install_all() { echo "for ip in $*; do scp -r prod/\$ip root@\$ip:; ssh root@\$ip /opt/etcdpy/bin/etcdpy install \$ip; done"; }
-login='. /etc/profile.d/etcdpy.sh'
-voting() { soon $1 "$2" "size 3, 3 voting" "$login; etcdctl cluster status | grep -o 'size 3, 3 voting'"; }
-read_key() { echo "curl -fsK prod/root.curl 'https://$1:2379/v2/raw/$2?quorum=true'"; }
-
-add_machine 1; send_checkout 1
-TIME=900 runs 1 "the installation" "$(block '1. Install etcdpy' 1 $page | sed '/^apt-get/d; s/COMPILE=1/COMPILE=0/')"
-for i in 2 3 4; do add_machine $i; on 1 'tar -C / -c opt/etcdpy' | on $i 'tar -C / -x'; done
+. "$(dirname "$0")/lab.sh"
 
 home "three machines" ok "$(block '2. Start the cluster' 1 $page)"
 home "an application's first request" '"value":"up"' "$(block '3. Add a user for your application' 1 $page)"

@@ -61,6 +61,11 @@ _REASONS = {
             "sed -i",
         ),
     },
+    "needs systemd; tests/deploy/second_year.sh runs it": {
+        "docs/start/production-cluster.md": ("cluster.env",),
+        "docs/guides/members.md": ("uninstall",),
+        "docs/runbooks/lost-folder.md": ("etcdpy init", "etcdpy install"),
+    },
     "needs jq; tests/server/audit runs it": {"docs/guides/observe.md": ("as $key", "uniq -c")},
     "tests/packaging tests it": {
         "docs/start/install.md": ("--no-deps",),

@@ -273,26 +273,22 @@ def values_of_command_line(line: CommandLine) -> dict[str, object]:
     return values
 
 
-def check_root_password_file(
-    line: CommandLine, environ: Mapping[str, str], config_path: str, used: str
-) -> None:
-    """Raise ConfigError if a member would ignore a request to protect it.
+def check_root_password_file(line: CommandLine, config_path: str, used: str) -> None:
+    """Raise ConfigError if a member would ignore a flag that asks to protect it.
 
-    `used` is the password file that takes effect, and `config_path` is empty without a file.
+    `used` is the password file that takes effect, and `config_path` is empty without a file. The
+    variable only causes a warning: an installed member that has moved to a file still has it.
     """
     flag = "root-password-file"
-    name, wanted = f"--{flag}", line.values.get(flag)
+    wanted = line.values.get(flag)
     if wanted == "" and not used:  # probably a shell variable that is not set
         raise ConfigError(
-            f"{name} is empty; name a file, or leave the flag out to run without a password"
+            f"--{flag} is empty; name a file, or leave the flag out to run without a password"
         )
-    if not (wanted or used):
-        name = flag_to_env(flag)
-        wanted = strip_value(environ.get(name, ""))
     if config_path and wanted and not (used and os.path.realpath(used) == os.path.realpath(wanted)):
         raise ConfigError(
-            f"{name} has no effect beside a configuration file; set '{flag}: {wanted}' in"
-            f" {config_path}, or remove {name}"
+            f"--{flag} has no effect beside a configuration file; set '{flag}: {wanted}' in"
+            f" {config_path}, or remove the flag"
         )
 
 
