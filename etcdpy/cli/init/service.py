@@ -38,7 +38,7 @@ DROP_IN_TEXT: Final = f"""\
 # Written by etcdpy install. A prepared member starts at boot only after its first start by hand.
 [Service]
 ExecStartPre=+/bin/sh -c 'test ! -e {PREPARED} || \\
-    (systemctl enable --no-reload etcdpy && rm {PREPARED})'
+    (systemctl enable etcdpy && rm {PREPARED})'
 """
 
 #: How long to wait for the first sign of life of a member.
