@@ -306,7 +306,8 @@ def _read_head(connection: _Connection) -> tuple[int, dict[str, str]]:
     if not version.startswith("HTTP/1.") or not rest[:3].isdecimal():
         raise HttpError(f'net/http: HTTP/1.x transport connection broken: malformed "{first}"')
     fields = (line.partition(":") for line in lines)
-    return int(rest[:3]), {name.lower(): value.strip() for name, _, value in fields}
+    implied = {"connection": "close"} if version == "HTTP/1.0" else {}
+    return int(rest[:3]), implied | {name.lower(): value.strip() for name, _, value in fields}
 
 
 def _read_body(connection: _Connection, status: int, headers: dict[str, str]) -> Iterator[bytes]:

@@ -66,7 +66,7 @@ class Authority:
         if path.exists():
             old = read_certificates(path)[0]
             is_fit = old.public_key() == key.public_key() and {*required} <= {
-                *_list_served_hosts(old)
+                *list_served_hosts(old)
             }
             if is_fit and not self._is_renewal:
                 if old.not_valid_after_utc < datetime.now(UTC) + _SOON:
@@ -74,13 +74,13 @@ class Authority:
                 return
             for attribute in old.subject.get_attributes_for_oid(NameOID.COMMON_NAME):
                 common_name = str(attribute.value)
-            hosts = [*hosts, *_list_served_hosts(old)]
+            hosts = [*hosts, *list_served_hosts(old)]
         start = min(datetime.now(UTC) - _SKEW, self.end)  # if the CA has expired, handshakes say so
         new = self._issuer.issue(common_name, key, Validity(start, self.end), [*hosts, *required])
         write_file(path, encode_certificate(new), PUBLIC)
 
 
-def _list_served_hosts(certificate: x509.Certificate) -> list[str]:
+def list_served_hosts(certificate: x509.Certificate) -> list[str]:
     """Return the hosts for which a certificate is valid. A client's has none."""
     hosts: list[str] = []
     for value in (extension.value for extension in certificate.extensions):

@@ -45,7 +45,7 @@ def _run(invocation: Invocation) -> int:
         with _locking(folder):
             old = load_plan(folder)
             plan = _change_plan(old, added, values)
-            shared = shared_settings.prepare(folder, plan, old)
+            shared = shared_settings.prepare(folder, plan, old, _list_variables(plan, values))
             changes = write_cluster(
                 folder, plan, shared, values["client"], is_renewal=values["renew"]
             )
@@ -91,6 +91,16 @@ def _change_plan(old: Plan, added: Sequence[str], values: Mapping[str, Any]) -> 
     if values["client-cert-auth"]:
         changed["requires_client_certificates"] = True
     return Plan(**old.model_dump() | changed)
+
+
+def _list_variables(plan: Plan, values: Mapping[str, Any]) -> dict[str, str]:
+    """Return the variables that the given flags set."""
+    found = {"ETCD_CLIENT_CERT_AUTH": "true"} if values["client-cert-auth"] else {}
+    if values["backup-url"] is not None:
+        found["ETCD_BACKUP_URL"] = plan.backup_url
+    if values["backup-url"] == "":
+        found["ETCD_BACKUP_KEY_FILE"] = ""
+    return found
 
 
 def _parse_days(text: str) -> int:
@@ -156,6 +166,8 @@ def _list_warnings(
         )
     if not shared.get("ETCD_BACKUP_URL", plan.backup_url) and (is_adopted or not old.has_secrets):
         yield "The settings have no continuous backup. To add one, repeat this with --backup-url."
+    if not plan.is_trial and _NO_BACKUP_PLACE.match(url := shared.get("ETCD_BACKUP_URL", "")):
+        yield f"Warning: {url} is no place for a backup. Use a file system that all machines mount."
     if plan.backup_url.lower().startswith("s3:") and plan.backup_url != old.backup_url:
         yield (
             "Add AWS_REGION, AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY to cluster.env in the\n"

@@ -61,6 +61,8 @@ def _run(invocation: Invocation) -> int:
             _lock_data(Path(data), stack)
         is_first, state = not SETTINGS.exists(), service.read_state()
 
+        if names := ", ".join(install_checks.list_lost_names(folder)):
+            print(f"Warning: the new certificate lacks {names}. If clients use that, add --name.")
         user = _find_or_add_user()
         _prepare_backup(backup_url, user)
         if data is not None:
@@ -73,11 +75,13 @@ def _run(invocation: Invocation) -> int:
         print(
             *map(printable, notes), f"Installed {folder}. The settings are in {SETTINGS}.", sep="\n"
         )
-        starts = is_first and not invocation.values["no-start"]
         # At a boot, it would take the ports of the etcd that it is to replace.
-        is_disabled = state["UnitFileState"] == "disabled" and service.is_stopped(state)
-        _register(is_prepared=not starts and (is_first or is_disabled))
-        print(_start() if starts else _describe(has_changed=bool(notes)))
+        is_held = invocation.values["no-start"] or (
+            not is_first and state["UnitFileState"] == "disabled"
+        )
+        _register(is_prepared=is_held and (is_first or service.is_stopped(state)))
+        _check_files(is_held=is_held)
+        print(_start() if is_first and not is_held else _describe(has_changed=bool(notes)))
     return 0
 
 
@@ -165,7 +169,10 @@ def _install_settings(folder: Path) -> Iterator[str]:
         if old is None:
             yield f"Wrote {path}."
         elif path == SETTINGS and (names := variables.compare(old, read_text(path))):
-            yield f"Changed {', '.join(names)} in {path}."
+            kept = keep_previous(Path(SECRETS), path.name, old.encode(errors="surrogateescape"))
+            yield f"Changed {', '.join(names)} in {path}. The old one is in {kept}."
+            if "ETCD_BACKUP_URL" in {*names} - variables.parse(read_text(path)).keys():
+                yield "Warning: the backup is now turned off. To keep it, give init --backup-url."
         elif old != read_text(path):
             yield f"Changed {path}."
     if names := variables.compare(read_text(SETTINGS), read_text(folder / SETTINGS.name)):
@@ -189,6 +196,21 @@ def _register(*, is_prepared: bool) -> None:
         write_file(PREPARED, b"")
     service.systemctl("daemon-reload")
     service.systemctl("disable" if is_prepared else "enable", "--quiet", "etcdpy")
+
+
+def _check_files(*, is_held: bool) -> None:
+    """A member that is only prepared may get its files later."""
+    for name, value in variables.parse(read_text(SETTINGS)).items():
+        if (
+            name.startswith("ETCD_")
+            and name.endswith("_FILE")
+            and value
+            and not os.path.exists(value)
+        ):
+            problem = f"{value} is missing, and the member needs it to start, as {name}"
+            if not is_held:
+                raise ConfigError(f"{problem}; correct that, and install again")
+            print(printable(f"Warning: {problem}."))
 
 
 def _start() -> str:

@@ -6,16 +6,19 @@ import ssl
 from collections.abc import Mapping
 from contextlib import suppress
 from datetime import UTC, datetime
+from itertools import product
 from pathlib import Path
 from typing import Final
 from urllib.parse import urlsplit
+
+from cryptography.exceptions import InvalidSignature
 
 from etcdpy.base.errors import ConfigError
 from etcdpy.base.manual import MANUAL
 from etcdpy.cli.common import http1
 from etcdpy.cli.init import variables
 from etcdpy.cli.init.addresses import CLIENT_PORT, METRICS_PORT, PEER_PORT, url_of
-from etcdpy.cli.init.authority import read_certificates, read_key
+from etcdpy.cli.init.authority import list_served_hosts, read_certificates, read_key
 from etcdpy.cli.init.files import read_text
 from etcdpy.cli.init.service import CREDENTIALS, DATA, SETTINGS
 from etcdpy.cli.init.shared_settings import SHARED
@@ -115,6 +118,36 @@ def _check_certificate(folder: Path) -> None:
             f"{path} expired on {certificate.not_valid_after_utc:%Y-%m-%d}; run etcdpy init with"
             " --renew, and copy the machine's folder again"
         )
+    old, old_ca = CREDENTIALS["member.pem"], CREDENTIALS["ca.pem"]
+    if not (old.exists() and old_ca.exists() and _is_trusted(old, old_ca)):
+        return
+    if not _is_trusted(path, folder / "ca.pem"):
+        raise ConfigError(
+            f"no CA in {folder}/ca.pem has issued {path}; run etcdpy init with --renew, and copy"
+            " the machine's folder again"
+        )
+    if not _is_trusted(old, folder / "ca.pem"):  # and so, probably, those of the peers
+        raise ConfigError(
+            f"no CA in {folder}/ca.pem has issued the installed certificate, so this machine would"
+            f" reject its peers. The folder may be outdated; see {_LOST_FOLDER}"
+        )
+
+
+def _is_trusted(path: Path, ca_path: Path) -> bool:
+    for certificate, ca in product(read_certificates(path), read_certificates(ca_path)):
+        with suppress(ValueError, TypeError, InvalidSignature):
+            certificate.verify_directly_issued_by(ca)
+            return True
+    return False
+
+
+def list_lost_names(folder: Path) -> list[str]:
+    """Return the hosts of the installed certificate that the folder's lacks."""
+    if not _differs(folder, "member.pem"):
+        return []
+    paths = (CREDENTIALS["member.pem"], folder / "member.pem")
+    old, new = (list_served_hosts(read_certificates(path)[0]) for path in paths)
+    return [host for host in old if host not in new]
 
 
 def _check_password(folder: Path) -> None:

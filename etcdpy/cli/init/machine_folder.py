@@ -15,4 +15,9 @@ def read_settings(folder: Path) -> dict[str, str]:
         raise ConfigError(
             f"{folder} has no etcdpy.env; give a machine's folder from etcdpy init{example}"
         )
-    return variables.parse(read_text(folder / "etcdpy.env"))
+    settings = variables.parse(read_text(folder / "etcdpy.env"))
+    if not settings:
+        raise ConfigError(
+            f"{folder}/etcdpy.env has no settings; copy it again, or delete it and run etcdpy init"
+        )
+    return settings

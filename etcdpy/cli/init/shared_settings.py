@@ -8,6 +8,7 @@ from typing import Final, NamedTuple
 from etcdpy.base.errors import ConfigError
 from etcdpy.cli.init import templates, variables
 from etcdpy.cli.init.files import GENERATED, read_text
+from etcdpy.cli.init.machine_folder import read_settings
 from etcdpy.cli.init.plan import Plan
 from etcdpy.server.settings import sources
 from etcdpy.server.settings.config import Config
@@ -16,7 +17,7 @@ from etcdpy.server.settings.definitions import flag_to_env
 SHARED: Final = "cluster.env"
 _HEADER: Final = """\
 # The settings of all machines. Each variable is a flag: ETCD_SNAPSHOT_COUNT is --snapshot-count.
-# A line replaces what etcdpy init would write, and an empty value turns that setting off.
+# A line replaces what etcdpy init would write, and an empty value leaves that line out.
 # After a change, run etcdpy init on this folder again.
 """
 #: Only for a new cluster, because the members of an existing one would need a restart.
@@ -53,9 +54,10 @@ class _Machine(NamedTuple):
     current: str
 
 
-def prepare(folder: Path, plan: Plan, old: Plan) -> Shared:
+def prepare(folder: Path, plan: Plan, old: Plan, flags: Mapping[str, str]) -> Shared:
     """Return the shared settings, with the edits that all machines have. This writes nothing.
 
+    `flags` are the variables that the command line has set. They replace the file's own lines.
     Raises: ConfigError if a member would reject its settings, or a new one's access is in doubt.
     """
     path = folder / SHARED
@@ -69,6 +71,9 @@ def prepare(folder: Path, plan: Plan, old: Plan) -> Shared:
         notes.append(
             "\n  ".join([f"All machines have these edits, so {path} has them now:", *lines])
         )
+    text = variables.assign(
+        text, {name: flags[name] for name in variables.parse(text) & flags.keys()}
+    )
     shared, results = variables.parse(text), {}
     for address in dict.fromkeys([*plan.machines, *machines]):
         result = templates.render_settings(plan, address, shared)
@@ -78,23 +83,18 @@ def prepare(folder: Path, plan: Plan, old: Plan) -> Shared:
     for address in plan.machines:
         _validate(results[address], f"{path} or {folder / address}/etcdpy.env")
     if disputed := _find_disputes({one: results[one] for one in machines}, shared):
-        choice = f"write the right value of each into {path}, or an empty one to turn it off"
+        choice = f"write the right value of each into {path}, or an empty one to leave it out"
         problem = f"machines disagree about who may connect: {'; '.join(disputed)}"
         if any(one not in machines for one in plan.machines):
             raise ConfigError(f"the {problem}. Before a new machine gets its settings, {choice}")
         notes.append(f"The {problem}.\nFor the next machine, {choice}.")
-    notes += [
-        f"{path} has its own {name}, which replaces {flag}."
-        for name, flag, value in (
-            ("ETCD_BACKUP_URL", "--backup-url", plan.backup_url),
-            (
-                "ETCD_CLIENT_CERT_AUTH",
-                "--client-cert-auth",
-                plan.requires_client_certificates * "true",
-            ),
+    if shared.get("ETCD_ENABLE_V2") == "":
+        notes.append("v2 is on by default. To turn it off, write ETCD_ENABLE_V2=false.")
+    has_own_ca = shared.get("ETCD_TRUSTED_CA_FILE") == f"{templates.SECRETS}/ca.pem"
+    if has_own_ca and not plan.requires_client_certificates:
+        notes.append(
+            "The login files have no client certificate unless you add --client-cert-auth."
         )
-        if value and shared.get(name, value) != value
-    ]
     return Shared(text, notes)
 
 
@@ -130,6 +130,7 @@ def _read_machines(folder: Path, addresses: list[str]) -> dict[str, _Machine]:
     for address in addresses:
         last, current = (folder / address / one / "etcdpy.env" for one in (GENERATED, ""))
         if current.exists() and last.exists():
+            read_settings(folder / address)  # an empty file is no edit
             machines[address] = _Machine(read_text(last), read_text(current))
     return machines
 
@@ -147,7 +148,8 @@ def _find_common_edits(
                 (name, current.get(name, ""))
                 for name in last | current
                 if current.get(name, "") != last.get(name, "") == new.get(name, "")
-                # A single machine has nobody to show that its address is not for all.
+                # What a single machine listens on, or names after itself, may be only its own.
+                and (len(machines) > 1 or not name.startswith("ETCD_LISTEN_"))
                 and not re.search(rf"(?<![\w.]){re.escape(address)}(?!\w)", current.get(name, ""))
             }
         )
@@ -163,7 +165,7 @@ def _find_disputes(
 ) -> list[str]:
     disputes = []
     for name in _ACCESS:
-        values = {address: own.get(name) or "off" for address, own in settings.items()}
+        values = {address: own.get(name) or "unset" for address, own in settings.items()}
         if name not in shared and len({*values.values()}) > 1:
             disputes.append(f"{name} is " + ", ".join(f"{v} on {k}" for k, v in values.items()))
     return disputes

@@ -64,6 +64,13 @@ def _delete_data(settings: Mapping[str, str]) -> None:
             f"{SETTINGS} sets {name}, so the data may be outside {STATE}. Delete it by hand, and"
             " run this without --delete-data"
         )
+    backup = settings.get("ETCD_BACKUP_URL", "").removeprefix("file://")
+    for path in Path(STATE).rglob("*"):
+        if path.is_symlink() or path.is_mount() or (backup and path == Path(backup)):
+            raise ConfigError(
+                f"{path} is a link, a mount point or the backup, so nothing was deleted. Delete the"
+                " data by hand, and run this without --delete-data"
+            )
     if (DATA / "member").is_dir():
         files = OsFiles()
         files.close(lock_directory(files, str(DATA)))  # fails if a member was started by hand

@@ -29,7 +29,7 @@ def assign(text: str, values: Mapping[str, str]) -> str:
         lambda line: render(line[1], values[line[1]]) if line[1] in values else line[0], text
     )
     added = [render(name, value) for name, value in values.items() if name not in old]
-    return "\n".join([text.removesuffix("\n"), *added, ""])
+    return "\n".join([text.removesuffix("\n"), *added, ""]) if added else text
 
 
 def parse(text: str) -> dict[str, str]:

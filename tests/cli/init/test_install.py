@@ -219,6 +219,8 @@ def test_a_new_folder_with_the_old_token_replaces_neither_the_ca_nor_the_passwor
     init("new")
     output = machine.install("new/db1")
     assert "Changed ETCD_BACKUP_URL, ETCD_BACKUP_KEY_FILE in /etc/etcdpy.env" in output
+    assert "the backup is now turned off" in output
+    assert "The folder may be outdated" in machine.install("prod/db1", code=1)
     for name in ("ca.pem", "root-password", "member-key.pem"):
         assert f"Replaced /etc/etcdpy/{name}. The old one is in" in output
         assert machine.files[f"etcdpy/previous/{name}.1"] == before[f"etcdpy/{name}"]
@@ -313,9 +315,12 @@ def test_behind_nat_the_lines_of_the_hint_give_a_member_that_starts(machine):
     Path("nat/cluster.env").write_text("\n".join(lines))
     init("nat")
     machine.install("nat/192.0.2.99")
-    script = f"ip link set lo up; ip address add 192.0.2.99 dev lo; {sys.executable} -m etcdpy run nat/192.0.2.99 & " + (
-        "curl -fsK nat/root.curl 127.0.0.1:2379/health"
-        " --retry 60 --retry-delay 1 --retry-all-errors"
+    script = (
+        f"ip link set lo up; ip address add 192.0.2.99 dev lo; {sys.executable} -m etcdpy run nat/192.0.2.99 & "
+        + (
+            "curl -fsK nat/root.curl 127.0.0.1:2379/health"
+            " --retry 60 --retry-delay 1 --retry-all-errors"
+        )
     )
     assert b'"true"' in subprocess.check_output([*ISOLATED, "sh", "-c", script])
 
@@ -340,3 +345,40 @@ def test_uninstall_leaves_no_secret_and_deletes_data_only_when_asked(machine, is
     assert files_in(Path("prod")) == original
     machine.uninstall("--delete-data")
     assert not data.exists()
+
+
+def test_a_certificate_without_its_ca_is_rejected_and_a_lost_name_is_reported(machine):
+    init("next", "db1")
+    old_ca, new_ca = (Path(one, "ca.pem").read_text() for one in ("prod", "next"))
+    Path("prod/ca.pem").write_text(old_ca + new_ca)
+    init("prod", "--name", "etcd.example")
+    machine.install("prod/db1")
+    Path("prod/db1/ca.pem").write_text(new_ca)
+    assert "run etcdpy init with --renew" in machine.install("prod/db1", code=1)
+    for name in ("member.pem", "member-key.pem"):
+        shutil.copy(f"next/db1/{name}", "prod/db1")
+    Path("prod/db1/ca.pem").write_text(old_ca + new_ca)
+    assert "the new certificate lacks etcd.example" in machine.install("prod/db1")
+
+
+def test_a_missing_file_is_reported_and_no_start_holds_a_stopped_member(machine):
+    machine.install("prod/db1")
+    Path("prod/cluster.env").write_text("ETCD_CERT_FILE=/etc/typo.pem\n")
+    init("prod")
+    assert "/etc/typo.pem is missing" in machine.install("prod/db1", code=1)
+    machine.set_service("inactive", "success", UnitFileState="enabled")
+    assert "Warning: /etc/typo.pem" in machine.install("prod/db1", "--no-start")
+    assert not machine.is_enabled
+
+
+def test_uninstall_deletes_neither_a_backup_nor_half_of_the_data(machine):
+    machine.install("prod/db1")
+    machine.set_service("inactive", "success")
+    state = machine.root / "var/lib/etcdpy"
+    (state / "backup").mkdir(parents=True)
+    (state / "data").symlink_to("/opt/backup")
+    assert "/data is a link" in machine.uninstall("--delete-data", code=1)
+    (state / "data").unlink()
+    machine.settings.write_text("ETCD_BACKUP_URL=/var/lib/etcdpy/backup\n")
+    assert "/backup is a link" in machine.uninstall("--delete-data", code=1)
+    assert (state / "backup").exists()

@@ -56,9 +56,29 @@ def test_a_shared_line_adds_replaces_or_removes_a_setting_on_every_machine():
 
 def test_a_shared_backup_is_encrypted_and_writable():
     share("ETCD_BACKUP_URL=/srv/backup\n")
-    assert "which replaces --backup-url" in init("prod", "--backup-url", "/mnt/other")
+    init("prod")
     assert settings(MACHINES[0])["ETCD_BACKUP_KEY_FILE"] == "/etc/etcdpy/backup.key"
     assert "ReadWritePaths=-/srv/backup\n" in Path("prod/10.0.1.10/etcdpy.service").read_text()
+    init("prod", "--backup-url", "")
+    assert not [name for name in settings(MACHINES[0]) if "BACKUP" in name]
+
+
+@pytest.mark.parametrize(
+    ("line", "note"),
+    [
+        ("ETCD_ENABLE_V2=", "write ETCD_ENABLE_V2=false"),
+        ("ETCD_TRUSTED_CA_FILE=/etc/etcdpy/ca.pem", "unless you add --client-cert-auth"),
+        ("ETCD_BACKUP_URL=/var/lib/etcdpy/backup", "is no place for a backup"),
+    ],
+)
+def test_a_line_that_may_not_do_what_it_seems_gets_a_note(line, note):
+    share(f"{line}\n")
+    assert note in init("prod")
+
+
+def test_an_empty_file_is_not_taken_for_edits():
+    Path("prod", MACHINES[0], "etcdpy.env").write_text("")
+    assert "has no settings" in try_init("prod")[1]
 
 
 @pytest.mark.parametrize(
@@ -100,9 +120,11 @@ def test_the_address_of_a_single_machine_is_not_taken_over():
     init("one", "db1")
     path = Path("one/db1/etcdpy.env")
     path.write_text(path.read_text() + "ETCD_CERT_FILE=/etc/db1.pem\nETCD_MAX_WALS=9\n")
+    path.write_text(path.read_text().replace("0.0.0.0:2380", "10.0.0.5:2380"))
     init("one", "db2")
     new = sourced("one/db2/etcdpy.env")
     assert (new["ETCD_CERT_FILE"], new["ETCD_MAX_WALS"]) == ("/etc/etcdpy/member.pem", "9")
+    assert new["ETCD_LISTEN_PEER_URLS"] == "https://0.0.0.0:2380"
 
 
 @pytest.mark.parametrize("is_rebuilt", [False, True])
@@ -114,7 +136,7 @@ def test_a_new_machine_waits_for_a_choice_if_the_others_disagree_about_access(is
     address = MACHINES[2] if is_rebuilt else NEW
     code, output = try_init("prod", address)
     assert (code, Path("prod", address).exists()) == (1, False)
-    assert "ETCD_ROOT_PASSWORD_FILE is off on 10.0.1.10, /etc/etcdpy/root-password on" in output
+    assert "ETCD_ROOT_PASSWORD_FILE is unset on 10.0.1.10, /etc/etcdpy/root-password on" in output
     share("ETCD_ROOT_PASSWORD_FILE=\n")
     init("prod", address)
     assert not any("ETCD_ROOT_PASSWORD_FILE" in settings(one) for one in (*MACHINES, address))
