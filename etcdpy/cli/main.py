@@ -241,7 +241,7 @@ def _read_values(
             _select_logger_of(line)
         values = sources.values_of_command_line(line)
     if not is_offline:
-        sources.check_root_password_file(line, path, values.get("root_password_file", ""))
+        sources.check_root_password_file(line, path, str(values.get("root_password_file", "")))
     _select_logger(values)
     return sources.advertise_default_host(values, find_default_host)
 

@@ -3,7 +3,7 @@
 import re
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from etcdpy.base.errors import ConfigError
 from etcdpy.cli.init import templates, variables
@@ -179,6 +179,7 @@ def _validate(settings: Mapping[str, str], place: str) -> None:
     try:
         known = {name: value for name, value in settings.items() if name in _FLAGS}
         sources.read_environment(line, known, logs_used=False)
-        Config(**sources.values_of_command_line(line))
+        values: dict[str, Any] = sources.values_of_command_line(line)
+        Config(**values)
     except ConfigError as error:
         raise ConfigError(f"a member would not start: {error}; correct {place}") from None
