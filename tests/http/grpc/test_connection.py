@@ -288,7 +288,8 @@ def test_a_handler_bug_fails_only_its_call(caplog: pytest.LogCaptureFixture) -> 
     assert client.status(client.ask(BROKEN, b"")) == (13, "internal error")
     stream = client.ask(BROKEN, b"size")
     assert client.was_reset[stream] == frames.INTERNAL_ERROR
-    assert [record.exc_info is not None for record in caplog.records] == [True, True]
+    errors = [record for record in caplog.records if "took too long" not in record.getMessage()]
+    assert [record.exc_info is not None for record in errors] == [True, True]
     client.echo()
 
 
