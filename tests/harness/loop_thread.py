@@ -3,7 +3,8 @@
 import asyncio
 import threading
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Iterator
+from contextlib import contextmanager
 from types import TracebackType
 from typing import Any, Self, TypeVar
 
@@ -42,6 +43,17 @@ class LoopThread(ABC):
             return function()
 
         return self.run(run())
+
+    @contextmanager
+    def hosting(self, guest: "LoopThread") -> Iterator[None]:
+        """Serve `guest` in this loop too, so that neither sees half of the other's callback."""
+        guest._loop.close()
+        guest._loop = self._loop
+        self.run(guest._start())
+        try:
+            yield
+        finally:
+            self.run(guest._stop())
 
     def __enter__(self) -> Self:
         self._thread.start()

@@ -13,6 +13,7 @@ import pytest
 from etcdpy.base.system import tcp_options
 from etcdpy.http.grpc.server import GrpcConfig
 from etcdpy.http.http2 import frames
+from etcdpy.http.messages.body_buffer import BUFFERED_BYTES_MAX
 from etcdpy.http.overload.large_requests import LargeRequests
 from etcdpy.http.sockets.protocol_detection import HELD_BYTES_MAX
 from tests.harness.deadlines import DEADLINE_S
@@ -25,7 +26,7 @@ from tests.server.proxy.v2.serving import ProxyThread, url_of
 
 PATH = b"/v2/keys/a"
 #: More than a connection reads ahead, so that the end of the input is not read either.
-LARGE = b"value=" + b"x" * 300_000
+LARGE = b"value=" + b"x" * (BUFFERED_BYTES_MAX + 300_000)
 
 
 @pytest.fixture
@@ -100,10 +101,10 @@ def test_a_starting_member_drops_a_write_whose_body_it_had_not_read():
 @pytest.mark.usefixtures("impatient")
 def test_a_write_that_has_waited_for_memory_is_dropped():
     with ServerThread() as server:
-        http, data = server.server, put(PATH, LARGE)
-        http.large_requests = server.call(lambda: LargeRequests(http.loop, len(LARGE)))
-        with send(server, put(b"/v2/keys/b", LARGE)[:-1]) as first:
-            send(server, data).close()
+        http, form = server.server, LARGE[:300_000]  # the kernel must hold what is not read
+        http.large_requests = server.call(lambda: LargeRequests(http.loop, len(form)))
+        with send(server, put(b"/v2/keys/b", form)[:-1]) as first:
+            send(server, put(PATH, form)).close()
             first.sendall(b"x")
             read_all(first)
         check_that_nothing_is_left(server)

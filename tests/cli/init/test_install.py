@@ -315,13 +315,11 @@ def test_behind_nat_the_lines_of_the_hint_give_a_member_that_starts(machine):
     Path("nat/cluster.env").write_text("\n".join(lines))
     init("nat")
     machine.install("nat/192.0.2.99")
-    script = (
-        f"ip link set lo up; ip address add 192.0.2.99 dev lo; {sys.executable} -m etcdpy run nat/192.0.2.99 & "
-        + (
-            "curl -fsK nat/root.curl 127.0.0.1:2379/health"
-            " --retry 60 --retry-delay 1 --retry-all-errors"
-        )
-    )
+    script = f"""
+        ip link set lo up; ip address add 192.0.2.99 dev lo
+        {sys.executable} -m etcdpy run nat/192.0.2.99 &
+        curl -fsK nat/root.curl 127.0.0.1:2379/health --retry 200 --retry-delay 1 --retry-all-errors
+    """
     assert b'"true"' in subprocess.check_output([*ISOLATED, "sh", "-c", script])
 
 

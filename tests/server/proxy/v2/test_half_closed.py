@@ -32,15 +32,15 @@ def parse_responses(data: bytes) -> list[list[bytes]]:
     ids=lambda data: data[:50].decode().replace("/", ":"),
 )
 def test_the_response_matches_a_members(requests: bytes, is_coalescing: bool) -> None:
-    with (
-        ServerThread() as member,
-        ProxyThread([url_of(member.port)], proxy_coalesce=is_coalescing, cors=()) as proxy,
-    ):
-        put_key(member.port)
-        assert parse_responses(ask(proxy.port, requests)) == parse_responses(
-            ask(member.port, requests)
-        )
-        assert proxy.errors == []
+    """The proxy ends a watch with the events that have arrived, so it must not run in between."""
+    with ServerThread() as member:
+        proxy = ProxyThread([url_of(member.port)], proxy_coalesce=is_coalescing, cors=())
+        with member.hosting(proxy):
+            put_key(member.port)
+            assert parse_responses(ask(proxy.port, requests)) == parse_responses(
+                ask(member.port, requests)
+            )
+        assert member.errors == []
 
 
 @pytest.mark.parametrize("requests", [PAST, FUTURE, GET + PAST, GET + FUTURE])
