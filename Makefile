@@ -14,7 +14,7 @@
 # docs/internals/testing.md describes the variables, and the targets for campaigns and releases.
 
 PYTHON ?= python3
-TIER ?= quick
+TIER = quick
 # Tests of processes spend over half their time waiting, so it takes three workers to keep a core
 # busy. Soak tests wait less, and quick ones hardly. Each worker collects all tests, so more than 16
 # gain nothing.

@@ -55,7 +55,8 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
             tests[without_case(item.nodeid), bool(item.get_closest_marker("live"))].append(item)
     chosen = set()
     for (test, _), cases in tests.items():
-        chosen.update(choose(test, cases, tier, measured))
+        is_named = test in map(without_case, config.args)
+        chosen.update(cases if is_named else choose(test, cases, tier, measured))
     config.hook.pytest_deselected(items=[item for item in items if item not in chosen])
     items[:] = [item for item in items if item in chosen]
 

@@ -19,7 +19,8 @@ CI_BUDGET_S = 4.0
 #: However long they take, CI runs a test's first and last cases, unless one costs more than this.
 CI_CASE_S_MAX = 12.0
 
-#: The tests that `make test` runs whole, whatever they cost, because they protect the guarantees.
+#: The tests that `make test` runs whole, whatever they cost, because they protect the guarantees
+#: or end a checklist for contributors.
 ALWAYS = tuple(
     f"tests/{test}"
     for test in (
@@ -33,16 +34,24 @@ ALWAYS = tuple(
         "server/v3/watch/test_invariants.py::test_every_watch_gets_its_events_in_order",
         "server/restore/continuous/test_restoring.py::test_every_point_in_time_can_be_restored",
         "server/restore/test_from_snapshot_file.py::test_a_database_of_etcd_is_restored",
+        "style/test_command_flags.py::test_every_flag_is_read_by_its_command",
+        "server/settings/test_schema.py::test_each_setting_has_its_help_and_a_default_tha",
+        "style/test_settings_used.py::",
         "tree/test_state_machine.py::test_tree_agrees_with_naive_model",
     )
 )
-#: The tests that CI runs whole. Their cases are not a sweep: each was written for another bug.
+#: The tests that CI runs whole. Each of their cases guards against another bug.
 WHOLE_IN_CI = (
     "tests/simulation/whole/test_whole.py::test_directed_scenario",
     "tests/simulation/test_directed.py::",
     "tests/simulation/test_fixed_seeds.py::",
     "tests/store/",  # a crash point or a flipped byte that is left out may lose data
     "tests/integration/undo/test_seeds.py::",
+    "tests/integration/storage/test_faults.py::",
+    "tests/integration/test_upgrade_with_v2_load.py::test_a_rolling_upgrade_loses_no_write",
+    "tests/cli/etcdctl/test_recorded.py::",
+    "tests/style/test_compiled_narrowing.py::",
+    "tests/style/test_examples.py::",
 )
 
 

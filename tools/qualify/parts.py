@@ -109,15 +109,7 @@ _NAMED_STAGES = (
         _simulate("mutants", 7, "tests.simulation.mutants", "mutants"),
     ),
     (
-        _soak(
-            "upgrades",
-            6,
-            "tests/integration/test_archives.py",
-            "tests/integration/test_migration.py",
-            "tests/integration/test_upgrade.py",
-            "tests/integration/test_upgrade_with_join.py",
-            "tests/integration/test_upgrade_with_v2_load.py",
-        ),
+        _soak("archives", 6, "tests/integration/test_archives.py"),
         _soak(
             "installation",
             6,

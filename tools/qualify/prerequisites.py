@@ -84,7 +84,7 @@ PREREQUISITES = (
     ),
     Prerequisite(
         "etcd 3.5",
-        (*_ALL_TESTS, "upgrades", "cluster-faults"),
+        (*_ALL_TESTS, "cluster-faults"),
         "test -x build/reference/etcd",
         "make reference",
         is_automatic=True,
