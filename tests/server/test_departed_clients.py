@@ -110,6 +110,7 @@ def test_a_write_that_has_waited_for_memory_is_dropped():
         check_that_nothing_is_left(server)
 
 
+@pytest.mark.interpreted
 @pytest.mark.parametrize("has_left", [True, False])
 def test_a_write_whose_password_check_takes_long_is_dropped(monkeypatch, has_left):
     with ServerThread() as server:
