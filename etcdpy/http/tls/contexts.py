@@ -30,7 +30,7 @@ class _Tls:
         paths = (settings.cert_file, settings.key_file, settings.trusted_ca_file)
         self._files = ReloadingValue(paths, make)
         self._last: ssl.SSLContext | None = None
-        self._logged_error = ""  # so that each error is logged only once
+        self.error = ""  # why the files could not be loaded again
 
     def check(self) -> None:
         """Read the files now. Raises: TlsError, with etcd's text."""
@@ -45,11 +45,11 @@ class _Tls:
         except TlsError as error:
             if self._last is None:
                 raise
-            if str(error) != self._logged_error:
-                self._logged_error = str(error)
+            if str(error) != self.error:
+                self.error = str(error)
                 log.warning("%s (the former certificates stay in use)", error)
         else:
-            self._logged_error = ""
+            self.error = ""
         return self._last
 
 

@@ -54,7 +54,7 @@ class AuditFile:
         self._rotate_if_needed = rotate_if_needed
         self._is_regular = stat.S_ISREG(os.fstat(handle).st_mode)
         self._is_torn = self._is_regular and _ends_within_line(path)
-        self._is_failing = False
+        self.is_failing = False
         self._is_closing = threading.Event()
         self._batches: SimpleQueue[bytes] = SimpleQueue()  # an empty batch ends the thread
         self._thread = threading.Thread(target=self._run, name="audit log", daemon=True)
@@ -96,16 +96,16 @@ class AuditFile:
                 self._write(batch[self.written_bytes - end_bytes :])
             except OSError as error:
                 self.error_count += 1
-                if not self._is_failing:
+                if not self.is_failing:
                     log.error("failed to write audit log %s: %s", self._path, reason_of(error))
-                self._is_failing = True
+                self.is_failing = True
                 if is_last_attempt:
                     return False
                 self._is_closing.wait(RETRY_INTERVAL_S)
             else:
-                if self._is_failing:
+                if self.is_failing:
                     log.info("resumed writing audit log %s", self._path)
-                self._is_failing = False
+                self.is_failing = False
                 return True
 
     def _write(self, lines: bytes) -> None:

@@ -10,11 +10,12 @@ import asyncio
 import logging
 import random
 import secrets
-from collections.abc import Collection
+from collections.abc import Callable, Collection, Iterable
 from functools import partial
 
 from etcdpy.base.histograms import Histogram
 from etcdpy.base.loops import running_loop
+from etcdpy.base.problems import Problem
 from etcdpy.base.tasks import spawn, spawn_restarting
 from etcdpy.base.timers import Timers
 from etcdpy.cluster.apply.level_upgrade import LevelUpgrader
@@ -89,6 +90,7 @@ class ClusterManager:
         )
         transport.on_peer_lost = self._early_election.peer_lost
         transport.on_removed = self._removal_reported
+        self.find_problems: Callable[[], Iterable[Problem]] = tuple
         self._finder = Finder(config, transport)
         self._mover = mover.Mover(
             config, transport, self.members, self.reconfiguration, replica.level
@@ -123,6 +125,12 @@ class ClusterManager:
         )
         self._tasks.append(spawn_restarting(moving, "updating the peer URLs"))
         self._tasks.append(spawn_restarting(self._finder.run, "finding peers"))
+        if self._config.join:
+            from etcdpy.server.healing.other_clusters import OtherClusters  # noqa: PLC0415 - optional
+
+            others = OtherClusters(self._config, self._replica.transport)
+            self.find_problems = others.find_problems
+            self._tasks.append(spawn_restarting(others.run, "finding other clusters"))
         if self._config.initial_election_tick_advance:
             driver, is_active = self._replica.driver, self._replica.transport.is_active
             ticks = self._config.election_ticks

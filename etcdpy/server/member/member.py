@@ -43,6 +43,7 @@ from etcdpy.server.member.admission import Admitter
 from etcdpy.server.member.api_status import ApiStatus
 from etcdpy.server.member.cluster import ClusterManager
 from etcdpy.server.member.cross_api_auth import guard_both_apis
+from etcdpy.server.member.problems import watch_problems
 from etcdpy.server.member.servers import Listeners, Servers
 from etcdpy.server.member.space_guard import SpaceGuard
 from etcdpy.server.monitoring.condition_log import ConditionLog
@@ -134,7 +135,8 @@ class Member:
         self.condition = replica.condition
         self.condition.report("start", _STARTING)
         self.condition.subscribe(self._condition_changed)
-        self.condition.subscribe(ConditionLog().note)
+        self._condition_log = ConditionLog()
+        self.condition.subscribe(self._condition_log.note)
         self._scrubber = Scrubber(replica, self._fail)
         self._values = ValueExchange(replica, self._fail)
         self.cluster = cluster = ClusterManager(config, replica, self._stats, disk.wal_syncs)
@@ -281,9 +283,8 @@ class Member:
             memory=self.v2.response_memory,
         )
         methods[RESIZE_PATH.encode()] = resize.Resize(own, self.v2, replica.level)
-        v3_root = RootCheck(own)
-        guard_both_apis(self.v2, v3_root, methods)
-        self._api_status = ApiStatus(self.v2, v3_root, serves_v2=config.enable_v2)
+        guard_both_apis(self.v2, RootCheck(own), methods)
+        self._api_status = ApiStatus(self.v2, own, serves_v2=config.enable_v2)
         self.reporter = Reporter(self.monitor.sources, self.usage, own, self._tls.dialing)
         self._standing = left_behind.LeftBehindMonitor(
             config,
@@ -398,6 +399,8 @@ class Member:
         self._timers.repeat(healer.INTERVAL_S, self.healer.tick)
         # Started only now, because replaying the log passes through outdated auth states.
         self._timers.repeat(OPEN_API_INTERVAL_S, self._api_status.log_changes)
+        rules = self.cluster.find_problems, self._api_status.find_problems
+        watch_problems(self._config, self.monitor.sources, self._condition_log, self._timers, rules)
 
     def _condition_changed(self, reason: Reason) -> None:
         if reason.state is State.SUSPENDED:

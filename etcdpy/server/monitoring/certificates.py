@@ -2,15 +2,25 @@
 
 import logging
 import ssl
+import time
+from collections.abc import Iterator
 from contextlib import suppress
 
 from etcdpy.base.go.urls import TLS_SCHEMES, parse_listen_url
+from etcdpy.base.manual import MANUAL
+from etcdpy.base.problems import CRITICAL, WARNING, Name, Problem
 from etcdpy.http.tls.contexts import ClientTls, ServerTls
-from etcdpy.http.tls.expiry import describe_expiry, read_expiries
+from etcdpy.http.tls.expiry import describe_expiry, read_certificates, read_expiries
 from etcdpy.http.tls.settings import TlsError
 from etcdpy.server.monitoring.reasons import REPAIR_CERTIFICATES
 
 log = logging.getLogger("etcdpy.embed")
+
+_DAY_S = 86400
+#: A certificate is a problem this long before its end, but only in the last tenth of its life.
+WARNING_S = 30 * _DAY_S
+CRITICAL_S = 7 * _DAY_S
+_RENEW = f"renew it, as with 'etcdpy init FOLDER --renew'; see {MANUAL}/runbooks/certificates.md"
 
 
 class CertificateMonitor:
@@ -39,6 +49,19 @@ class CertificateMonitor:
         """Return which file for peer connections has expired and when, or ""."""
         return next(iter(_describe_expired(self._read(self._peers))), "")
 
+    def find_problems(self, name: str) -> Iterator[Problem]:
+        """Yield the files of the member `name` that near their end, or would fail its restart."""
+        for path, expiry_s in self.expiries().items():
+            left_s = expiry_s - time.time()
+            if left_s < WARNING_S and left_s < _find_life_s(path, expiry_s) / 10:
+                cause = f"the certificate {path} of {name} {_describe_rest(left_s)}"
+                severity = CRITICAL if left_s < CRITICAL_S else WARNING
+                yield Problem(Name.CERTIFICATE, cause, _RENEW, severity)
+        for tls in self._all:
+            if tls.error:
+                cause = f"{name} cannot load its certificates, and would not restart: {tls.error}"
+                yield Problem(Name.CERTIFICATE, cause, REPAIR_CERTIFICATES)
+
     def log_expired(self) -> None:
         """Log an error for each file that has expired since the last call."""
         before, self._logged = self._logged, _describe_expired(self.expiries())
@@ -62,3 +85,14 @@ class CertificateMonitor:
 
 def _describe_expired(expiries: dict[str, float]) -> list[str]:
     return [f"the {text}" for one in expiries.items() if (text := describe_expiry(*one))]
+
+
+def _find_life_s(path: str, expiry_s: float) -> float:
+    starts = [one.not_before_s for one in read_certificates(path) if one.not_after_s == expiry_s]
+    return expiry_s - min(starts, default=0)
+
+
+def _describe_rest(left_s: float) -> str:
+    if left_s >= 2 * _DAY_S:
+        return f"expires in {left_s // _DAY_S:.0f} days"
+    return f"expires in {left_s / 3600:.1f} hours" if left_s > 0 else "has expired"

@@ -1,8 +1,10 @@
-"""Shows the changes of a member's condition in its log and in `systemctl status`."""
+"""Shows the changes of a member's condition and problems in its log and in `systemctl status`."""
 
 import logging
 
-from etcdpy.base.condition import Reason, State
+from etcdpy.base.condition import SERVING, Reason, State
+from etcdpy.base.problems import OFTEN_CHOSEN, Problem, merge_problems
+from etcdpy.base.progress import printable
 from etcdpy.base.system.readiness import set_systemd_status
 
 log = logging.getLogger("etcdpy.embed")
@@ -13,12 +15,15 @@ class ConditionLog:
 
     def __init__(self) -> None:
         self._has_warned = False
+        self._reason = SERVING
+        self._problems: list[Problem] = []
 
     def note(self, reason: Reason) -> None:
         """Show a new condition."""
         # Every start passes through a state that has no remedy, or that waits for admission.
         is_routine = not reason.remedy or reason.state is State.WAITING
-        set_systemd_status(reason.text or reason.state.value)
+        self._reason = reason
+        self._set_status()
         if reason.state is State.SUSPENDED:
             log.error("this member does not serve clients: %s", reason.text)
         elif reason.problem and not is_routine:
@@ -27,3 +32,22 @@ class ConditionLog:
         elif self._has_warned and not reason.problem:
             self._has_warned = False
             log.info("this member needs no attention any more")
+
+    def note_problems(self, problems: list[Problem]) -> None:
+        """Show the current problems. Each is logged when it begins, gets worse or ends."""
+        before = self._problems
+        self._problems = merge_problems(one for one in problems if one.name not in OFTEN_CHOSEN)
+        severities = {one.name: one.severity for one in before}
+        for one in self._problems:
+            if severities.pop(one.name, "") != one.severity:
+                log.warning("the cluster has a problem: %s [%s]", printable(one.text), one.name)
+        for name in severities:
+            log.info("the problem has ended [%s]", name)
+        if self._problems[:1] != before[:1]:
+            self._set_status()
+
+    def _set_status(self) -> None:
+        status = self._reason.text or self._reason.state.value
+        if self._problems and not self._reason.problem:
+            status += f", but {printable(self._problems[0].text)}"
+        set_systemd_status(status)

@@ -90,6 +90,8 @@ class Client:
         self.timeout_s = timeout_s
         #: Whether any server was ever reached; None before the first attempt.
         self.was_reached: bool | None = None
+        #: Set by a command that reports the failures itself.
+        self.is_quiet = False
         self._keeps_dialing = keeps_dialing
         self._endpoints = endpoints
         self._dial_timeout_s = options.dial_timeout_s
@@ -265,7 +267,8 @@ class Client:
 
     def _explain(self) -> None:
         """Print why no server responds, at most once per client."""
-        if self._is_explained or (self.timeout_s is not None and self.timeout_s <= 0):
+        has_no_time = self.timeout_s is not None and self.timeout_s <= 0
+        if self._is_explained or self.is_quiet or has_no_time:
             return
         self._is_explained = True
         sys.stdout.flush()

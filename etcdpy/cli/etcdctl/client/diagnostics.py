@@ -111,6 +111,12 @@ def explain(
             print_condition(text, found)
 
 
+def find_failure(text: str, tls: "ssl.SSLContext | None", *, has_tls: bool) -> str:
+    """Return why a connection to an endpoint has failed."""
+    reason = _diagnose(text, tls, has_tls=has_tls)
+    return (_NO_RESPONSE if reason is _SLOW else reason).text
+
+
 def are_failures_permanent(
     endpoints: Sequence[str], tls: "ssl.SSLContext | None", *, has_tls: bool
 ) -> bool:

@@ -15,7 +15,11 @@ MONITORING: Final = (
     Command("cluster resize", "<size> [member...]",
             "Change the number of voters, and remove the named members", "healing.resize.resize"),
     Command("cluster status", "", "Show what each member is doing or waiting for, and what to do",
-            "healing.status.status", (_V2_USER,)),
+            "healing.status.status", (
+        Flag("accept", (), "names of the warnings that --check ignores, such as open-api"),
+        Flag("check", False, "list problems; exit with 0 (OK), 1 (warning), 2 (critical) or 3"),
+        _V2_USER,
+    )),
     Command("top", "[options]", "Show the members and the busiest clients and key prefixes, live",
             "top.command.top", (
         Flag("count", 0, "print this many reports instead of the live screen; 0 means no end"),

@@ -52,7 +52,7 @@ class Shipper:
         self._timers = Timers()
         self._reporter = Reporter()
         self._is_diverged = False
-        self._failing_s = 0.0  # for how long there has been an error
+        self.failing_s = 0.0  # for how long there has been an error
         self._session: Session | None = None
         self._previous: Session | None = None  # of an earlier term; it may still be ending
         # Whether the cluster's timeline began with another key. No key counts as another one.
@@ -151,8 +151,8 @@ class Shipper:
             needed = min(needed, _restorable_index(session))
             self._reporter.check(self.status(), _explain_delay(session), running_loop().time())
         has_error = session is not None and bool(session.errors)
-        self._failing_s = self._failing_s + MARK_INTERVAL_S if has_error else 0.0
-        is_failing = self._failing_s > FAILING_AFTER_S
+        self.failing_s = self.failing_s + MARK_INTERVAL_S if has_error else 0.0
+        is_failing = self.failing_s > FAILING_AFTER_S
         context.replica.condition.update("backup", _FAILING if is_failing else None)
         context.marks.drop_before(needed)
 

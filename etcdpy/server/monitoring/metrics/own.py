@@ -11,6 +11,7 @@ from etcdpy.base import logs
 from etcdpy.base.condition import State
 from etcdpy.base.go.durations import NS_PER_S
 from etcdpy.base.histograms import Buckets
+from etcdpy.base.problems import Name
 from etcdpy.base.versions import __version__
 from etcdpy.consensus.messages import Role
 from etcdpy.http.overload.limit_tracking import Limit
@@ -79,6 +80,16 @@ ETCDPY: tuple[Metric[MetricSources], ...] = (
         "etcdpy_suspended",
         "1 if this member has stopped serving clients until an operator acts. Its log says why.",
         lambda m: int(m.condition.has(State.SUSPENDED)),
+    ),
+    gauge(
+        "etcdpy_problem",
+        "1 if this member sees a problem of this name that no other metric shows. `etcdctl cluster"
+        " status --check` describes it.",
+        lambda m: {
+            name.value: int(any(one.name == name for one in m.problems.current))
+            for name in (Name.SPLIT, Name.DISK, Name.ACCESS, Name.OPEN_API, Name.OPEN_GUEST)
+        },
+        "name",
     ),
     gauge("etcdpy_raft_term", "Current Raft term.", lambda m: m.raft.term),
     gauge(

@@ -29,6 +29,7 @@ from etcdpy.server.engine.scrubbing import ScrubStats
 from etcdpy.server.monitoring.disk import DiskStats
 from etcdpy.server.monitoring.metrics.exposition import Values
 from etcdpy.server.monitoring.pauses import GcMonitor, LoopMonitor
+from etcdpy.server.monitoring.problem_list import ProblemList
 from etcdpy.server.replica.db_size import DbSize
 from etcdpy.server.v2.auth.access import Authorizer
 from etcdpy.server.v2.quota import Quota
@@ -131,6 +132,7 @@ class MetricSources:
     grpc_servers: list[GrpcServer] = field(default_factory=list)
     v3_queues: list[Queues] = field(default_factory=list)  # empty until the services exist
     servers: dict[str, Server] = field(default_factory=dict)  # by listener: client, metrics, peer
+    problems: ProblemList = field(default_factory=ProblemList)
     traffic: Traffic = field(default_factory=Traffic)
     probes: Probes = field(default_factory=Probes)
     loop: LoopMonitor = field(default_factory=LoopMonitor)

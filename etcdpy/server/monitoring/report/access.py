@@ -105,6 +105,11 @@ class Viewer(NamedTuple):
         """Whether the caller may run cluster-wide operations through the v3 API."""
         return self.v3.sees_all if self.v3.has_auth else self.v2.sees_all
 
+    @property
+    def is_root(self) -> bool:
+        """Whether the caller is an operator, or v2's root, which can log in without a quorum."""
+        return self.is_operator or (self.v2.has_auth and self.v2.sees_all)
+
 
 def _is_own(name: bytes, own_name: bytes) -> bool:
     # A name of the greatest length may be the truncated name of someone else.

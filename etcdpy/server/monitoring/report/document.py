@@ -5,22 +5,27 @@ from typing import Any, Final
 
 from etcdpy.base.condition import State
 from etcdpy.base.manual import MANUAL
+from etcdpy.base.problems import CRITICAL, OFTEN_CHOSEN, UNKNOWN, Name, Problem, merge_problems
 from etcdpy.consensus.quorum import majority
 from etcdpy.mvcc.alarms import ALARM_NAMES, NOSPACE
-from etcdpy.server.monitoring.memory_use import SCARCE_RATIO
+from etcdpy.server.monitoring import memory_use
 from etcdpy.server.monitoring.reasons import explain_full_disks, names_of
 from etcdpy.server.monitoring.report.access import Viewer
 from etcdpy.server.monitoring.report.display import display_text
 from etcdpy.server.monitoring.report.load import Load
+from etcdpy.server.monitoring.report.problems import check_members, list_reported
 from etcdpy.server.monitoring.report.query import Query
 from etcdpy.server.monitoring.report.rankings import rank_clients, rank_prefixes, rank_waiting
 from etcdpy.server.monitoring.report.sample import Alarm, Sample, V2Space
-from etcdpy.server.monitoring.report.situation import Part, describe_situation
+from etcdpy.server.monitoring.report.situation import Part, Situation, describe_situation
 from etcdpy.server.monitoring.report.totals import describe_history, describe_totals
 from etcdpy.server.v3.quota_alarm import DISARM_RATIO
 
 #: Replaces the backup's error, which may name its target, for a caller who may not see that.
 HIDDEN_BACKUP_ERROR: Final = "the backup is failing; only a root user can see why"
+_HIDDEN_PROBLEMS: Final = Problem(
+    "permission", "only a root user can see all problems", "log in with --user", UNKNOWN
+)
 
 _ALARM_REMAINS: Final = (
     "A quorum's disks and the quota have room again, but the NOSPACE alarm still rejects writes."
@@ -62,12 +67,7 @@ def describe_cluster(
         ],
         "size": size,
         "joiners": situation.joiners,
-        "advice": [
-            *situation.advice,
-            *_advise_on_space(parts, leader),
-            *_advise_on_v2_quota(parts),
-            *_advise_on_memory(parts),
-        ],
+        **_describe_problems(parts, leader, size, situation, viewer),
         "totals": describe_totals((load.window_s, load.totals) for load in loads)
         | {"watchers": sum(sample.state.watchers for sample in samples.values())},
         "history": describe_history(loads, own, query.history_count),
@@ -80,6 +80,32 @@ def describe_cluster(
             for kind, member_id in alarms
         ],
         "backup": _describe_backup(list(samples.values()), viewer),
+    }
+
+
+def _describe_problems(
+    parts: Sequence[Part], leader: Sample | None, size: int, situation: Situation, viewer: Viewer
+) -> dict[str, Any]:
+    """Return all `problems`, and as `advice` those about which an operator must do something."""
+    samples = {part.member: part.outcome for part in parts if isinstance(part.outcome, Sample)}
+    reported = merge_problems(list_reported(parts)) if viewer.is_root else []
+    space = (*_advise_on_space(parts, leader), *_advise_on_v2_quota(parts))
+    advised = [*situation.remedies, *(Problem(Name.ALARM, "", text) for text in space)]
+    if any(one.name == Name.SPLIT for one in reported):  # the missing machines already run
+        advised = [one for one in advised if one.name != Name.SIZE]
+    for member, sample in samples.items():
+        advised += memory_use.check(names_of([member]), *sample.memory)
+    advised += reported
+    problems = [*check_members(parts, leader, size, situation), *advised]
+    for kind, _ in _merge_alarms({member.id: sample for member, sample in samples.items()}):
+        cause = f"the {ALARM_NAMES.get(kind, 'UNKNOWN')} alarm is active"
+        remedy = "" if kind == NOSPACE else f"see {MANUAL}/runbooks/corrupt-alarm.md"
+        problems.append(Problem(Name.ALARM, cause, remedy, CRITICAL))
+    if not viewer.is_root:
+        problems.append(_HIDDEN_PROBLEMS)
+    return {
+        "advice": [one.text.rstrip(".") + "." for one in advised if one.name not in OFTEN_CHOSEN],
+        "problems": [one.to_json() for one in merge_problems(problems)],
     }
 
 
@@ -160,20 +186,6 @@ def _advise_on_v2_quota(parts: Sequence[Part]) -> Iterator[str]:
             f"The v2 data has reached its quota on {names_of(full)}: delete v2 keys, or raise"
             f" --quota-bytes or --quota-keys; see {MANUAL}/runbooks/free-space.md."
         )
-
-
-def _advise_on_memory(parts: Sequence[Part]) -> Iterator[str]:
-    """Yield a warning for each member that is near its memory limit. It is still healthy."""
-    for member, outcome, _ in parts:
-        if not isinstance(outcome, Sample):
-            continue
-        resident_bytes, limit_bytes = outcome.memory
-        if 0 < SCARCE_RATIO * limit_bytes < resident_bytes:
-            yield (
-                f"{names_of([member])} uses {resident_bytes / limit_bytes:.0%} of its memory limit"
-                f" ({resident_bytes >> 20} of {limit_bytes >> 20} MiB): raise the limit, or delete"
-                f" keys and compact; see {MANUAL}/runbooks/memory.md."
-            )
 
 
 def _find_lag(part: Part, leader: Sample | None) -> int | None:

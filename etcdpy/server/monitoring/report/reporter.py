@@ -3,9 +3,11 @@
 import asyncio
 import json
 import time
+from typing import Any
 
 from etcdpy.base.error_texts import RATE_LIMITED
 from etcdpy.base.go.grpc_codes import Code
+from etcdpy.cluster.peers.proofs import public_part
 from etcdpy.http.grpc.methods import RpcError
 from etcdpy.http.tls.contexts import ClientTls
 from etcdpy.http.usage.prefixes import V2
@@ -64,13 +66,23 @@ class Reporter:
         ]
         own = outcomes[own_id]
         assert isinstance(own, Sample)
-        document = {
+        document: dict[str, Any] = {
             "time_ms": time.time_ns() // 1_000_000,
             "cluster_id": f"{self._sources.transport.identity.cluster_id:x}",
             "member_id": self._sources.id,
             "feature_level": self._sources.transport.identity.level_min,
             **describe_cluster(parts, own.load, viewer, query, cluster_size(self._sources.tree)),
         }
+        if viewer.is_root:
+            transport = self._sources.transport
+            for (member, *_), row in zip(parts, document["members"], strict=True):
+                is_own = member.id == own_id
+                store = (
+                    transport.identity.store_id
+                    if is_own
+                    else transport.bindings.expected(member.id)
+                )
+                row["store_id"] = public_part(store).hex()
         if query.since_ms:
             document |= describe_period(parts, viewer, query, now_ms)
         return json.dumps(document, separators=(",", ":")).encode()

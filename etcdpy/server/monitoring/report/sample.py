@@ -9,12 +9,14 @@ from typing import Any, Final, NamedTuple, TypeVar
 
 import msgpack
 
+from etcdpy.base.problems import Problem
 from etcdpy.http.usage.deletions import DELETIONS_MAX, Deletion
 from etcdpy.server.monitoring.report.load import Load, read_array, read_load
 
 #: The longest text in a sample. Longer ones are cut before they are sent.
 TEXT_LENGTH_MAX: Final = 1024
 ALARMS_MAX: Final = 256
+PROBLEMS_MAX: Final = 128
 MEMBERS_MAX: Final = 256
 #: The most rows about waiting clients, for all queues together.
 QUEUED_MAX: Final = 1024
@@ -158,6 +160,7 @@ class Sample(NamedTuple):
     memory: Memory = Memory()
     old_files: OldFiles = OldFiles()
     v2_space: V2Space | None = None
+    problems: Sequence[Problem] = ()  # apart from those that the fields above show
 
 
 _Record = TypeVar(
@@ -175,6 +178,7 @@ _Record = TypeVar(
     Memory,
     OldFiles,
     V2Space,
+    Problem,
 )
 
 _TYPES: Final[dict[type, tuple[type, ...]]] = {
@@ -189,6 +193,7 @@ _TYPES: Final[dict[type, tuple[type, ...]]] = {
     Queued: (str, str, bytes, str, int, float),
     Memory: (int, int),
     OldFiles: (str,),
+    Problem: (str, str, str, str),
     V2Space: (int, int, int),
     Deletion: (int, str, str, bytes, bytes, bool, int, int, str, bytes, str, str, int, int),
 }
@@ -208,6 +213,7 @@ def decode_sample(data: bytes) -> Sample:
         readiness, waits, joiners, *newest = newer or (["", False], [], [])
         recorded_since_ms, deletions, *build = newest or (0, [])
         queued = read_array(build[2], QUEUED_MAX) if len(build) > 2 else []
+        problems = read_array(build[6], PROBLEMS_MAX) if len(build) > 6 else []
         is_compiled = build[0] if build else None
         if not isinstance(is_compiled, bool | None):
             raise ValueError("the kind of build is not a boolean")
@@ -230,6 +236,7 @@ def decode_sample(data: bytes) -> Sample:
             _read_record(Memory, build[3]) if len(build) > 3 else Memory(),
             _read_record(OldFiles, build[4]) if len(build) > 4 else OldFiles(),
             _read_record(V2Space, build[5]) if len(build) > 5 and build[5] is not None else None,
+            tuple(_read_record(Problem, each) for each in problems),
         )
     except (msgpack.UnpackException, TypeError) as error:
         raise ValueError(f"the sample is malformed: {error}") from error

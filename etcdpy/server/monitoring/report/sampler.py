@@ -6,6 +6,7 @@ from typing import Final
 
 from etcdpy.base import condition as conditions
 from etcdpy.base.loops import sleep
+from etcdpy.base.problems import Name, Problem
 from etcdpy.base.system.process import is_compiled
 from etcdpy.base.versions import __version__
 from etcdpy.consensus.messages import Role
@@ -13,7 +14,7 @@ from etcdpy.consensus.status import Status
 from etcdpy.http.usage.clients import Client
 from etcdpy.http.usage.past import StepSum
 from etcdpy.http.usage.usage import Usage
-from etcdpy.server.monitoring import memory_use, process_stats
+from etcdpy.server.monitoring import memory_use
 from etcdpy.server.monitoring.metrics.sources import MetricSources
 from etcdpy.server.monitoring.queues import QUEUES, list_waits
 from etcdpy.server.monitoring.report.load import load_of
@@ -21,6 +22,7 @@ from etcdpy.server.monitoring.report.query import Query
 from etcdpy.server.monitoring.report.sample import (
     ALARMS_MAX,
     DIVERGED,
+    PROBLEMS_MAX,
     QUEUED_MAX,
     TEXT_LENGTH_MAX,
     Alarm,
@@ -64,9 +66,10 @@ def take_sample(sources: MetricSources, usage: Usage, history_count: int) -> Sam
         is_compiled=is_compiled(),
         trouble=_read_trouble(sources.condition.current),
         queued=_list_queued(sources),
-        memory=Memory(process_stats.find_resident_bytes() or 0, memory_use.find_limit_bytes() or 0),
+        memory=Memory(*memory_use.measure()),
         old_files=OldFiles(_cut(healer.advice)),
         v2_space=V2Space(sources.tree.usage.size_bytes, quota.bytes_max, quota.keys_max),
+        problems=_list_problems(sources),
     )
 
 
@@ -83,6 +86,15 @@ async def take_past_sample(sources: MetricSources, usage: Usage, query: Query) -
         deletions=usage.deletions.select(query.since_ms, query.until_ms),
         queued=(),
     )
+
+
+def _list_problems(sources: MetricSources) -> tuple[Problem, ...]:
+    sources.problems.refresh()
+    # Older releases need the sample's own fields for these two.
+    found = [
+        one for one in sources.problems.current if one.name not in (Name.MEMORY, Name.OLD_DATA)
+    ]
+    return tuple(Problem(*(_cut(str(text)) for text in one)) for one in found[:PROBLEMS_MAX])
 
 
 def _list_queued(sources: MetricSources) -> tuple[Queued, ...]:

@@ -10,6 +10,7 @@ from enum import StrEnum
 from typing import Any, Final, NamedTuple
 
 from etcdpy.base.condition import State
+from etcdpy.base.problems import CRITICAL, Name, Problem
 from etcdpy.cluster.peers.protocol import Cause
 from etcdpy.consensus.quorum import majority
 from etcdpy.server.monitoring.reasons import REJECTIONS, RENEW_CERTIFICATES, explain_rejection
@@ -23,6 +24,14 @@ HIDDEN_REASON: Final = "only a root user can see who it is and why it waits"
 
 #: `_advise` covers these conditions, also for releases that send none.
 _ADVISED_BY_STATE: Final = (State.SUSPENDED, State.DIVERGED)
+#: The problem that a member's condition is, unless it is a warning about that member.
+_PROBLEMS: Final[dict[str, Problem]] = {
+    State.NO_QUORUM: Problem(Name.QUORUM, ""),
+    State.CUT_OFF: Problem(Name.NETWORK, ""),
+    State.FULL: Problem(Name.DISK, "", severity=CRITICAL),
+    State.READ_ONLY: Problem(Name.DISK, "", severity=CRITICAL),
+    State.BACKUP_FAILING: Problem(Name.BACKUP, ""),
+}
 
 
 class MemberState(StrEnum):
@@ -61,7 +70,12 @@ class Situation(NamedTuple):
 
     members: dict[int, dict[str, Any]]  # further fields of each member, by ID
     joiners: list[dict[str, str]]
-    advice: list[str]
+    remedies: list[Problem]  # each with only a remedy, in whole sentences
+
+    @property
+    def advice(self) -> list[str]:
+        """What an operator must do."""
+        return [one.remedy for one in self.remedies]
 
 
 def describe_situation(
@@ -94,19 +108,25 @@ def describe_situation(
     advice = _merge_advice(parts, states, size)
     for member, outcome, _ in parts:
         if isinstance(outcome, Sample) and outcome.old_files.advice:
-            advice.append(f"{_name(member)}: {outcome.old_files.advice}.")
-    return Situation(rows, strangers, [display_text(text) for text in advice])
+            text = f"{_name(member)}: {outcome.old_files.advice}."
+            advice.append(Problem(Name.OLD_DATA, "", text))
+    return Situation(rows, strangers, [Problem(*map(display_text, one)) for one in advice])
 
 
 def _merge_advice(
     parts: Sequence[Part], states: Mapping[Member, MemberState], size: int
-) -> list[str]:
+) -> list[Problem]:
     """Return the members' own remedies, each once, and then those for the cluster."""
     names: dict[Trouble, list[str]] = {}
     for part in parts:
         if part.trouble.remedy and part.trouble.state not in _ADVISED_BY_STATE:
             names.setdefault(part.trouble, []).append(_name(part.member))
-    own = [f"{', '.join(sorted(names[one]))}: {one.cause}; {one.remedy}." for one in names]
+    own = [
+        _PROBLEMS.get(one.state, Problem(Name.MEMBER, ""))._replace(
+            remedy=f"{', '.join(sorted(names[one]))}: {one.cause}; {one.remedy}."
+        )
+        for one in names
+    ]
     if any(
         isinstance(one.outcome, Sample) and one.trouble.state == State.REJECTED for one in parts
     ):
@@ -114,7 +134,8 @@ def _merge_advice(
     quorum_remedies = [one.remedy for one in names if one.state == State.NO_QUORUM]
     if any(remedy.startswith(RENEW_CERTIFICATES) for remedy in quorum_remedies):
         return own  # and so may these
-    return [*own, *_advise(states, size, is_quorum_advised=bool(quorum_remedies))]
+    advice = _advise(states, size, is_quorum_advised=bool(quorum_remedies))
+    return [*own, *(Problem(name, "", text) for name, text in advice)]
 
 
 def _explain(
@@ -168,44 +189,56 @@ def _describe_joiner(joiner: Joiner, *, is_operator: bool) -> dict[str, str]:
 
 def _advise(
     states: Mapping[Member, MemberState], size: int, *, is_quorum_advised: bool
-) -> Iterator[str]:
+) -> Iterator[tuple[Name, str]]:
     """Yield what only an operator can do, the most urgent first."""
     voters = [member for member in states if not member.is_learner]
     absent = (MemberState.DOWN, MemberState.WAITING, MemberState.SUSPENDED, MemberState.REJECTED)
     missing = [voter for voter in voters if states[voter] in absent]
     has_quorum = len(voters) - len(missing) >= majority(len(voters))
     if not has_quorum and not is_quorum_advised:
-        yield (
+        text = (
             f"Too few voters work for a quorum, as this member sees it: start or reconnect"
             f" {', '.join(sorted(map(_name, missing)))}. Only if the data of a majority is lost for"
             " good, run 'etcdpy recover' on a survivor."
         )
+        yield Name.QUORUM, text
     standby_count = sum(state is MemberState.STANDBY for state in states.values())
     for member, state in states.items():
         if state is MemberState.SUSPENDED:
-            yield f"Follow the remedy that {_name(member)} gives, and do not delete its data."
+            yield (
+                Name.MEMBER,
+                f"Follow the remedy that {_name(member)} gives, and do not delete its data.",
+            )
         elif state is MemberState.DIVERGED:
-            yield f"Replace {_name(member)}, whose state has diverged; its log has the details."
+            yield (
+                Name.MEMBER,
+                f"Replace {_name(member)}, whose state has diverged; its log has the details.",
+            )
         elif state is MemberState.LEARNING and not member.is_managed:
-            yield f"Promote {_name(member)} with 'etcdctl member promote {member.id:x}'."
+            yield (
+                Name.LEARNER,
+                f"Promote {_name(member)} with 'etcdctl member promote {member.id:x}'.",
+            )
         elif state is MemberState.DOWN and has_quorum:
             if size and member.is_learner and len(voters) >= size:
                 continue  # the cluster removes a silent standby
             if standby_count and len(voters) == size:
                 standby_count -= 1
             else:
-                yield _advise_on_down(member, size)
+                yield Name.MEMBER, _advise_on_down(member, size)
     coming_count = sum(member.is_learner and member.is_managed for member in states)
     if (lacking_count := size - len(voters) - coming_count) > 0:
-        yield (
+        text = (
             f"The cluster is {lacking_count} short of its size: start more machines with the same"
             " --join flags, or lower the size with 'etcdctl cluster resize'."
         )
+        yield Name.SIZE, text
     if 0 < size < len(voters):
-        yield (
+        text = (
             f"The cluster has {len(voters)} voters, more than its size: name those to remove in"
             f" 'etcdctl cluster resize {size} MEMBER...'."
         )
+        yield Name.SIZE, text
 
 
 def _advise_on_down(member: Member, size: int) -> str:

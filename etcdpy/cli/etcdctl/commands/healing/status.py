@@ -9,6 +9,7 @@ from typing import Final
 from etcdpy.base.go.grpc_codes import Code
 from etcdpy.cli.etcdctl.client.api_status import warn_of_open_api
 from etcdpy.cli.etcdctl.client.diagnostics import find_condition, find_unready_reason
+from etcdpy.cli.etcdctl.commands.healing.check import check
 from etcdpy.cli.etcdctl.commands.top.source import Document, ReportSource, to_json
 from etcdpy.cli.etcdctl.commands.top.table import Column, lay_out, safe_text
 from etcdpy.cli.etcdctl.commands.top.view import (
@@ -18,7 +19,7 @@ from etcdpy.cli.etcdctl.commands.top.view import (
     rows_of,
     text_of,
 )
-from etcdpy.cli.etcdctl.errors import BAD_FEATURE, CallError, CtlError
+from etcdpy.cli.etcdctl.errors import BAD_FEATURE, ArgumentsError, CallError, CtlError
 from etcdpy.cli.etcdctl.invocation import Invocation
 
 #: The fields of the activity report that `-w json` prints.
@@ -42,8 +43,12 @@ _NO_STATUS: Final = (
 )
 
 
-def status(invocation: Invocation) -> None:
+def status(invocation: Invocation) -> int:
     """Show the members' states. Without a report, show why each endpoint is not ready."""
+    if invocation.options.is_on("check"):
+        return check(invocation)
+    if "accept" in invocation.options.given:  # its script would take any state for a success
+        raise ArgumentsError("--accept needs --check")
     invocation.require_arguments(0, 0, "cluster status takes no arguments")
     output = invocation.output
     if output.format_name not in ("simple", "table", "json"):
@@ -58,6 +63,7 @@ def status(invocation: Invocation) -> None:
         print(to_json({name: report.get(name) for name in _FIELDS}))
     else:
         print(*render(report), sep="\n")
+    return 0
 
 
 def _fetch(invocation: Invocation) -> Document:
@@ -108,7 +114,9 @@ def render(report: Document) -> Iterator[str]:
     members = sorted(rows_of(report, "members"), key=_name)
     voter_count = sum(not member.get("is_learner") for member in members)
     size = f"size {count_of(report, 'size')}" if report.get("size") else "no fixed size"
-    yield f"Cluster {text_of(report, 'cluster_id')}: {size}, {voter_count} voting"
+    down_count = sum(one.get("state") == "down" and not one.get("is_learner") for one in members)
+    down = f", {down_count} down" if down_count else ""
+    yield f"Cluster {text_of(report, 'cluster_id')}: {size}, {voter_count} voting{down}"
     # Scripts find the table on the third line, so this one is empty if the level is not reported.
     yield f"Feature level {count_of(report, 'feature_level')}" if "feature_level" in report else ""
     yield from lay_out(_COLUMNS, [_cells(member) for member in members], None)

@@ -138,7 +138,8 @@ etcdctl --user=root copy-v2 / --v2-user=admin""",
     "cluster resize": """etcdctl cluster resize 5
 etcdctl cluster resize 3 etcd-3 etcd-4""",
     "cluster status": """etcdctl cluster status
-etcdctl cluster status -w json""",
+etcdctl cluster status -w json
+etcdctl cluster status --check""",
     "top": """etcdctl top
 etcdctl top --sort=writes --limit=5 --count=1
 etcdctl top -w json --interval=10s --count=6""",

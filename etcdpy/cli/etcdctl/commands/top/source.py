@@ -50,7 +50,8 @@ class ReportSource:
         login, request = self._v2_metadata or self._untried, ActivityRequest(limit=1).encode()
         if login and self._client.call_if_login_stalls(ACTIVITY_PATH, request, login) is not None:
             self._v2_metadata, self._untried, self._uses_v3_login = login, (), False
-            print(_WITHOUT_V3, file=sys.stderr)
+            if not self._client.is_quiet:
+                print(_WITHOUT_V3, file=sys.stderr)
         else:
             self._client.connect()
 

@@ -1,0 +1,103 @@
+"""`cluster status --check`: asks every endpoint, and exits as a monitoring plugin does."""
+
+import time
+from concurrent.futures import wait
+from contextlib import closing
+from typing import Final
+
+from etcdpy.base.problems import CRITICAL, UNKNOWN, WARNING, Name, Problem, merge_problems
+from etcdpy.base.system.daemon_threads import DaemonThreads
+from etcdpy.cli.etcdctl.client.connection import Client
+from etcdpy.cli.etcdctl.client.diagnostics import find_condition, find_failure
+from etcdpy.cli.etcdctl.commands.healing.verdict import Outcome, find_problems
+from etcdpy.cli.etcdctl.commands.top.source import ReportSource, is_transient, to_json
+from etcdpy.cli.etcdctl.commands.top.table import safe_text
+from etcdpy.cli.etcdctl.commands.top.view import rows_of
+from etcdpy.cli.etcdctl.errors import ArgumentsError, CtlError
+from etcdpy.cli.etcdctl.invocation import Invocation
+
+_EXIT_CODES: Final = {"ok": 0, WARNING: 1, CRITICAL: 2, UNKNOWN: 3}
+#: An election, or a member that responds late, passes within these further attempts.
+_REPEAT_COUNT: Final = 2
+_PAUSE_S: Final = 1.0
+
+
+def check(invocation: Invocation) -> int:
+    """Print a line for each problem, the most serious first, and return the exit code."""
+    accepted = invocation.options.value("accept")
+    assert isinstance(accepted, tuple)
+    try:
+        invocation.require_arguments(0, 0, "cluster status takes no arguments")
+        if invocation.output.format_name not in ("simple", "table", "json"):
+            raise invocation.output.unsupported_format_error()
+        if wrong := {*accepted} - {*Name}:
+            raise ArgumentsError(f"--accept takes {', '.join(Name)}, but not {min(wrong)!r}")
+        found = merge_problems(find_problems(_Survey(invocation).run()))
+    except CtlError as error:
+        found = [Problem("usage", safe_text(str(error)), severity=UNKNOWN)]
+    problems = [one for one in found if one.name not in accepted or one.severity != WARNING]
+    status = problems[0].severity if problems else "ok"
+    if invocation.options.text("write-out") == "json":
+        print(to_json({"status": status, "problems": [one.to_json() for one in problems]}))
+    elif problems:
+        print(*(f"{one.severity.upper()}: {one.text} [{one.name}]" for one in problems), sep="\n")
+    else:
+        names = ", ".join(one.name for one in found)
+        print("OK: the cluster needs no attention" + (names and f" (accepted: {names})"))
+    return _EXIT_CODES[status]
+
+
+class _Survey:
+    """Asks the endpoints in parallel, and keeps the latest outcome of each."""
+
+    def __init__(self, invocation: Invocation) -> None:
+        self._invocation = invocation
+        self._v2_login = invocation.v2_login  # which may prompt for a password
+        self._deadline_s = time.monotonic() + invocation.timeout_s
+        self._outcomes: dict[str, Outcome] = {}
+
+    def run(self) -> dict[str, Outcome]:
+        """Return within `--command-timeout`, whatever the endpoints do. Raises: CtlError."""
+        urls = [url.strip() for url in self._invocation.endpoints if url.strip()] or [""]
+        clients = {url: self._invocation.client_for([url]) for url in urls}
+        for url in urls:
+            self._fail(url, "no response within --command-timeout")
+        threads = DaemonThreads("check", len(clients))
+        asked = [threads.submit(self._ask, *one) for one in clients.items()]
+        threads.shutdown(wait=False)
+        for done in wait(asked, max(0.0, self._deadline_s - time.monotonic())).done:
+            done.result()
+        return dict(self._outcomes)
+
+    def _fail(self, url: str, reason: str, severity: str = WARNING) -> None:
+        self._outcomes[url] = Problem("endpoint", safe_text(f"{url}: {reason}"), "", severity)
+
+    def _ask(self, url: str, client: Client) -> None:
+        # A login stalls without a quorum, and must leave time for the report.
+        client.is_quiet, client.timeout_s = True, self._invocation.timeout_s / 2
+        is_required = bool(self._invocation.options.text("v2-user"))
+        source = ReportSource(client, self._v2_login, is_v2_required=is_required)
+        with closing(client):
+            for _ in range(1 + _REPEAT_COUNT):
+                if self._attempt(url, client, source) or time.monotonic() > self._deadline_s:
+                    return
+                time.sleep(_PAUSE_S)
+
+    def _attempt(self, url: str, client: Client, source: ReportSource) -> bool:
+        """Return whether another attempt would add nothing."""
+        has_tls, tls, *_ = self._invocation.security
+        try:
+            if isinstance(self._outcomes[url], Problem):
+                # A member that is not ready lets the requests wait, but gives its reason here.
+                if reason := find_condition(url, tls, has_tls=has_tls):
+                    self._fail(url, reason)
+                if client.transport.connect(self._deadline_s, tries_once=True):
+                    self._fail(url, reason or find_failure(url, tls, has_tls=has_tls))
+                    return False
+                source.connect()
+            report = self._outcomes[url] = source.fetch(1, "")
+        except CtlError as error:
+            if not is_transient(error):
+                self._fail(url, str(error), UNKNOWN)
+            return not is_transient(error)
+        return all(row.get("is_healthy") for row in rows_of(report, "members"))

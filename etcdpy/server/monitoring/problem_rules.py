@@ -1,0 +1,184 @@
+"""The problems that a member can see by itself, although it serves.
+
+Each rule reads what the metrics read, with the threshold of its alert in `monitoring/alerts.yml`.
+Rates over time are left to Prometheus.
+"""
+
+import time
+from collections.abc import Iterator
+from typing import Final
+
+from etcdpy.base.go.durations import NS_PER_S, format_duration
+from etcdpy.base.loops import running_loop
+from etcdpy.base.manual import MANUAL
+from etcdpy.base.problems import CRITICAL, WARNING, Name, Problem
+from etcdpy.cluster.membership.clocks import DIFFERENCE_MAX_NS
+from etcdpy.consensus.messages import Role
+from etcdpy.server.engine.disk_space import UNLIMITED_BYTES_MIN, Room
+from etcdpy.server.monitoring import memory_use, process_stats
+from etcdpy.server.monitoring.metrics.sources import MetricSources
+from etcdpy.server.settings.config import Config
+from etcdpy.tree.stored_membership import cluster_size, list_members
+
+#: How long a state that often passes by itself must last to be a problem.
+BRIEF_S: Final = 60.0
+#: How long a missing backup or a backlog must last to be serious.
+LASTING_S: Final = 300.0
+
+_HOUR_S: Final = 3600.0
+_DAY_S: Final = 24 * _HOUR_S
+
+
+def _see(runbook: str) -> str:
+    return f"see {MANUAL}/runbooks/{runbook}.md"
+
+
+class ProblemRules:
+    """Call `find` regularly, because some states count only when they last."""
+
+    def __init__(self, config: Config, sources: MetricSources) -> None:
+        self._config = config
+        self._sources = sources
+        self._name = config.name
+        self._began_s: dict[str, float] = {}  # of the states that the last `find` saw
+        self._previous_s: dict[str, float] = {}
+
+    def find(self) -> Iterator[Problem]:
+        """Yield the current problems."""
+        self._previous_s, self._began_s = self._began_s, {}
+        sources = self._sources
+        names = {one.id: one.name or f"{one.id:x}" for one in list_members(sources.tree)}
+        yield from self._check_peers(names)
+        yield from self._check_flags(names)
+        yield from self._check_clocks(names)
+        yield from self._check_backup()
+        yield from self._check_space()
+        yield from self._check_files()
+        yield from self._check_load()
+        if sources.certificates is not None:
+            yield from sources.certificates.find_problems(self._name)
+
+    def _has_lasted(self, state: str, duration_s: float) -> bool:
+        """Record that a state holds now, and return whether it has held for so long."""
+        now_s = running_loop().time()
+        began_s = self._began_s[state] = self._previous_s.get(state, now_s)
+        return now_s - began_s >= duration_s
+
+    def _check_peers(self, names: dict[int, str]) -> Iterator[Problem]:
+        sources, raft = self._sources, self._sources.raft
+        for member_id in sorted(names.keys() - {sources.member_id}):
+            progress = raft.progress.get(member_id) if raft.role is Role.LEADER else None
+            if not sources.transport.is_active(member_id):
+                cause = f"{self._name} has no connection to {names[member_id]}"
+                if self._has_lasted(cause, BRIEF_S):
+                    yield Problem(Name.NETWORK, cause, _see("network"))
+            elif progress is not None and raft.last_index - progress.match > 5000:
+                cause = f"{names[member_id]} stays far behind the leader"
+                if self._has_lasted(cause, LASTING_S):
+                    yield Problem(Name.OVERLOAD, cause, _see("slow-disk"))
+        # The report cannot see this until the cluster has stored its size.
+        if not cluster_size(sources.tree) and len(raft.conf.voters) < self._config.cluster_size:
+            yield Problem(Name.SIZE, "there are fewer voters than --cluster-size", "start the rest")
+
+    def _check_flags(self, names: dict[int, str]) -> Iterator[Problem]:
+        transport = self._sources.transport
+        flags = {
+            peer.member_id: peer.incoming.flags
+            for peer in transport.peers
+            if peer.incoming is not None and peer.member_id in names
+        }
+        for flag, is_own in transport.identity.flags:
+            others = sorted(one for one in flags if (flag, not is_own) in flags[one])
+            if is_own or not others:  # the members that lack it report it
+                continue
+            cause = f"{self._name} runs without --{flag}, unlike {names[others[0]]}"
+            name = Name.BACKUP if flag == "backup-url" else Name.ACCESS
+            is_unshipped = name is Name.BACKUP and self._sources.raft.role is Role.LEADER
+            severity = CRITICAL if is_unshipped and self._has_lasted(flag, LASTING_S) else WARNING
+            yield Problem(name, cause, "give all members the same setting", severity)
+
+    def _check_clocks(self, names: dict[int, str]) -> Iterator[Problem]:
+        """Name each clock that differs from at least half of all clocks."""
+        clocks = self._sources.clocks.differences_ns | {self._sources.member_id: 0}
+        for member_id in sorted(clocks.keys() & names.keys()):
+            distances = sorted(abs(clocks[member_id] - other) for other in clocks.values())
+            if (off_ns := distances[len(distances) // 2]) > DIFFERENCE_MAX_NS:
+                off = format_duration(round(off_ns / NS_PER_S) * NS_PER_S)
+                cause = f"the clock of {names[member_id]} differs from the others by {off}"
+                yield Problem(Name.CLOCK, cause, "repair the time synchronisation (NTP)")
+
+    def _check_backup(self) -> Iterator[Problem]:
+        if (shipper := self._sources.shipper) is None:
+            return
+        status, remedy = shipper.status(), _see("backup-target")
+        if shipper.has_other_key:
+            cause = f"the backup did not begin with the --backup-key-file of {self._name}"
+            yield Problem(Name.BACKUP, cause, remedy)
+        if not status.is_shipping:
+            if shipper.access.is_accessible is False:
+                cause = f"{self._name} cannot use {status.url}, and would fail to ship the backup"
+                yield Problem(
+                    Name.BACKUP, cause, f"check that it is mounted or reachable; {remedy}"
+                )
+            return
+        if (behind_s := max(status.lag_s, shipper.failing_s)) > BRIEF_S:
+            cause = f"the backup has been failing or behind for {behind_s // 60:.0f} min"
+            yield Problem(Name.BACKUP, cause, remedy, CRITICAL if behind_s > LASTING_S else WARNING)
+        is_unverified = time.time() - shipper.counters.verified_ms / 1000 > 2 * _DAY_S
+        if is_unverified and self._has_lasted("unverified", 2 * _HOUR_S):
+            yield Problem(Name.BACKUP, "the backup has not been read back", remedy, CRITICAL)
+
+    def _check_space(self) -> Iterator[Problem]:
+        sources, remedy = self._sources, _see("free-space")
+        for flag, used, limit in (
+            ("quota-keys", sources.tree.usage.keys, sources.quota.keys_max),
+            ("quota-bytes", sources.tree.usage.size_bytes, sources.quota.bytes_max),
+            ("quota-backend-bytes", sources.keys_size.in_use, sources.keys_quota_bytes),
+        ):
+            if 0 < memory_use.SCARCE_RATIO * limit < used:
+                cause = f"{self._name} uses {used / limit:.0%} of --{flag}"
+                yield Problem(Name.QUOTA, cause, f"delete keys, or raise the quota; {remedy}")
+        disk = sources.disk_space
+        is_low = disk.room is Room.LOW or any(
+            one.free_bytes < min(one.capacity_bytes // 10, UNLIMITED_BYTES_MIN)
+            for one in disk.volumes.values()
+        )
+        if is_low and disk.room < Room.FULL:
+            cause = f"the disk of {self._name} is nearly full"
+            yield Problem(Name.DISK, cause, f"free disk space; {remedy}")
+        files = sources.kv_machine.store.engine.files
+        dead_bytes_max = max(256 << 20, sum(one.size_bytes for one in files) // 2)
+        cause = f"{self._name} does not release the disk space of compacted versions"
+        is_unreleased = sum(one.dead_bytes for one in files) > dead_bytes_max
+        if is_unreleased and self._has_lasted(cause, _HOUR_S / 2):
+            yield Problem(Name.DISK, cause, remedy)
+
+    def _check_files(self) -> Iterator[Problem]:
+        sources, audit = self._sources, self._sources.audit_log
+        if sources.unreadable:
+            cause = f"{self._name} has damaged values that it could not repair"
+            severity = CRITICAL if self._has_lasted(cause, BRIEF_S) else WARNING
+            yield Problem(Name.DAMAGE, cause, _see("replace-a-member"), severity)
+        cause = f"{self._name} has not finished checking its files for two weeks"
+        is_overdue = 0 < sources.scrub.completed_s < time.time() - 14 * _DAY_S
+        if is_overdue and self._has_lasted(cause, 6 * _HOUR_S):
+            yield Problem(Name.DAMAGE, cause, _see("slow-disk"))
+        cause = f"{self._name} cannot write its audit log"
+        if audit is not None and (
+            audit.file.is_failing
+            or (audit.waiting_bytes() > 4 << 20 and self._has_lasted(cause, BRIEF_S))
+        ):
+            yield Problem(Name.AUDIT_LOG, cause, "repair its disk, or free space on it")
+        if sources.healer.advice:
+            yield Problem(Name.OLD_DATA, f"{self._name}: {sources.healer.advice}")
+
+    def _check_load(self) -> Iterator[Problem]:
+        yield from memory_use.check(self._name, *memory_use.measure())
+        cause = f"{self._name} has over 1,000 pending writes"
+        if self._sources.applier.pending_count > 1000 and self._has_lasted(cause, BRIEF_S):
+            yield Problem(Name.OVERLOAD, cause, _see("overload"))
+        cause = f"{self._name} uses over 80% of its file descriptors"
+        count, count_max = process_stats.find_descriptor_count(), process_stats.descriptors_max()
+        is_scarce = 0 < memory_use.SCARCE_RATIO * count_max < (count or 0)
+        if is_scarce and self._has_lasted(cause, LASTING_S):
+            yield Problem(Name.OVERLOAD, cause, _see("overload"))
