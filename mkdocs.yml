@@ -76,6 +76,7 @@ nav:
       - runbooks/index.md
       - runbooks/replace-a-member.md
       - runbooks/recover-quorum.md
+      - runbooks/two-clusters.md
       - runbooks/restore-from-backup.md
       - runbooks/salvage.md
       - runbooks/free-space.md

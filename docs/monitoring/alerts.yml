@@ -1,5 +1,6 @@
 # Prometheus alerting rules for etcdpy. They assume one scrape job per cluster, named "etcdpy" in
 # prometheus.yml. Each alert's runbook is the page of the manual that says what to do.
+# Its problem is the name under which `etcdctl cluster status --check` reports the same state.
 groups:
   - name: etcdpy
     rules:
@@ -10,6 +11,7 @@ groups:
         annotations:
           summary: "{{ $value }} members of {{ $labels.job }} are not responding"
           runbook: docs/runbooks/replace-a-member.md
+          problem: member
 
       - alert: EtcdpyQuorumInDanger
         # Some voter is missing and the others are at most a quorum, or no member responds. Pods that
@@ -25,6 +27,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }} cannot tolerate another member failure without losing quorum"
           runbook: docs/runbooks/replace-a-member.md
+          problem: member
 
       - alert: EtcdpyNoLeader
         expr: etcd_server_has_leader{job="etcdpy"} == 0
@@ -33,6 +36,16 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has no leader"
           runbook: docs/runbooks/recover-quorum.md
+          problem: quorum
+
+      - alert: EtcdpyTwoClusters
+        # No delay, because the member has already seen the other cluster twice.
+        expr: etcdpy_problem{job="etcdpy", name="split"} == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has found another cluster at an address in --join"
+          runbook: docs/runbooks/two-clusters.md
+          problem: split
 
       - alert: EtcdpySuspended
         expr: etcdpy_suspended{job="etcdpy"} == 1
@@ -40,6 +53,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not serve clients and waits for an operator"
           runbook: docs/runbooks/index.md
+          problem: member
 
       - alert: EtcdpyMemberWaits
         expr: etcdpy_repair_waiting{job="etcdpy"} == 1
@@ -48,6 +62,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has no usable data and cannot join its cluster"
           runbook: docs/runbooks/index.md
+          problem: member
 
       - alert: EtcdpyVotersMissing
         expr: |
@@ -58,6 +73,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }} has {{ $value }} voters fewer than its size"
           runbook: docs/runbooks/replace-a-member.md
+          problem: size
 
       - alert: EtcdpyLearnerNotPromoted
         expr: etcd_server_is_learner{job="etcdpy"} == 1 and etcdpy_cluster_size{job="etcdpy"} == 0
@@ -66,6 +82,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has been a learner for 30 minutes"
           runbook: docs/runbooks/replace-a-member.md
+          problem: learner
 
       - alert: EtcdpyMemberReplaced
         expr: |
@@ -94,6 +111,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} keeps old data that repairs set aside (copies: {{ $value }})"
           runbook: docs/runbooks/salvage.md
+          problem: old-data
 
       - alert: EtcdpyDataRepaired
         expr: |
@@ -127,6 +145,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has not finished scrubbing its files for two weeks"
           runbook: docs/runbooks/slow-disk.md
+          problem: damage
 
       - alert: EtcdpyUnreadableValue
         expr: etcdpy_unreadable_versions{job="etcdpy"} > 0
@@ -134,6 +153,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has {{ $value }} damaged values that it cannot repair"
           runbook: docs/runbooks/replace-a-member.md
+          problem: damage
 
       - alert: EtcdpyLeaderChanges
         expr: increase(etcd_server_leader_changes_seen_total{job="etcdpy"}[15m]) > 3
@@ -156,6 +176,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: {{ $value }} writes are pending"
           runbook: docs/runbooks/overload.md
+          problem: overload
 
       - alert: EtcdpyDiskSlow
         expr: |
@@ -184,6 +205,16 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: the disk is full, and the member is running on its reserve"
           runbook: docs/runbooks/free-space.md
+          problem: disk
+
+      - alert: EtcdpyDiskSpaceLow
+        expr: etcdpy_problem{job="etcdpy", name="disk"} == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: the disk is nearly full, or compacted versions still take up space"
+          runbook: docs/runbooks/free-space.md
+          problem: disk
 
       - alert: EtcdpySpaceNotReleased
         expr: |
@@ -195,6 +226,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is not releasing the disk space of compacted versions"
           runbook: docs/runbooks/free-space.md
+          problem: disk
 
       - alert: EtcdpyHeartbeatsLate
         expr: increase(etcd_server_heartbeat_send_failures_total{job="etcdpy"}[5m]) > 10
@@ -217,6 +249,7 @@ groups:
         annotations:
           summary: "member {{ $labels.To }} is {{ $value }} entries behind and will need a snapshot"
           runbook: docs/runbooks/slow-disk.md
+          problem: overload
 
       - alert: EtcdpyPeerLost
         expr: etcd_network_active_peers{job="etcdpy"} == 0
@@ -225,6 +258,7 @@ groups:
         annotations:
           summary: "{{ $labels.Local }} and {{ $labels.Remote }} have lost their peer connection"
           runbook: docs/runbooks/network.md
+          problem: network
 
       - alert: EtcdpyClocksDiffer
         expr: abs(etcdpy_clock_difference_seconds{job="etcdpy"}) > 1
@@ -233,6 +267,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: the clock of member {{ $labels.To }} is {{ $value }} s off"
           runbook: docs/runbooks/index.md
+          problem: clock
 
       - alert: EtcdpyCertificateExpiring
         # Three weeks, because cert-manager by default renews a certificate with 30 days left.
@@ -242,6 +277,35 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: {{ $labels.file }} expires within three weeks, or has expired"
           runbook: docs/runbooks/certificates.md
+          problem: certificate
+
+      - alert: EtcdpyAccessDiffers
+        # The flags differ during the rolling restart that changes them.
+        expr: etcdpy_problem{job="etcdpy", name="access"} == 1
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} differs from another member in who may connect"
+          runbook: docs/runbooks/index.md
+          problem: access
+
+      - alert: EtcdpyApiOpen
+        expr: max by (job) (etcdpy_problem{job="etcdpy", name="open-api"}) == 1
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} has authentication on one API, but the keys of the other are open"
+          runbook: docs/runbooks/index.md
+          problem: open-api
+
+      - alert: EtcdpyGuestOpen
+        expr: max by (job) (etcdpy_problem{job="etcdpy", name="open-guest"}) == 1
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} has authentication, but the guest role can reach all v2 keys"
+          runbook: docs/runbooks/index.md
+          problem: open-guest
 
       - alert: EtcdpyPeersRefused
         expr: |
@@ -296,6 +360,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: the v2 quota is exceeded, so clients can only read and delete"
           runbook: docs/runbooks/free-space.md
+          problem: alarm
 
       - alert: EtcdpyAlarmActive
         expr: max by (job, alarm_type) (etcd_debugging_server_alarms{job="etcdpy"}) == 1
@@ -303,6 +368,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: the {{ $labels.alarm_type }} alarm is active, so v3 writes are rejected"
           runbook: docs/runbooks/index.md
+          problem: alarm
 
       - alert: EtcdpyQuotaNear
         expr: |
@@ -317,6 +383,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is using more than 80% of its quota"
           runbook: docs/runbooks/free-space.md
+          problem: quota
 
       - alert: EtcdpyLimitReached
         expr: increase(etcdpy_limit_reached_total{job="etcdpy", flag!~"quota-.*"}[15m]) > 10
@@ -340,6 +407,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is using more than 80% of its file descriptors"
           runbook: docs/runbooks/overload.md
+          problem: overload
 
       - alert: EtcdpyMemoryScarce
         expr: |
@@ -349,6 +417,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is using more than 80% of its memory limit"
           runbook: docs/runbooks/memory.md
+          problem: memory
 
       - alert: EtcdpyLogUnread
         expr: increase(etcdpy_log_lines_dropped_total{job="etcdpy"}[15m]) > 0
@@ -364,6 +433,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot write its audit log"
           runbook: docs/runbooks/index.md
+          problem: audit-log
 
       - alert: EtcdpyAuditChangesDropped
         expr: increase(etcdpy_audit_lines_dropped_total{job="etcdpy",kind="change"}[15m]) > 0
@@ -386,6 +456,7 @@ groups:
         annotations:
           summary: "The continuous backup of {{ $labels.job }} is more than a minute behind"
           runbook: docs/runbooks/backup-target.md
+          problem: backup
 
       - alert: EtcdpyBackupDamaged
         expr: increase(etcdpy_backup_damage_total{job="etcdpy"}[1h]) > 0
@@ -401,6 +472,7 @@ groups:
         annotations:
           summary: "No state in the continuous backup of {{ $labels.job }} has been verified for two days"
           runbook: docs/runbooks/backup-target.md
+          problem: backup
 
       - alert: EtcdpyBackupKeyDiffers
         expr: etcdpy_backup_key_mismatch{job="etcdpy"} > 0
@@ -409,6 +481,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has another --backup-key-file setting than the continuous backup"
           runbook: docs/runbooks/backup-target.md
+          problem: backup
 
       - alert: EtcdpyBackupFails
         expr: sum by (job, operation) (increase(etcdpy_backup_errors_total{job="etcdpy"}[3h])) > 2 and sum by (job, operation) (increase(etcdpy_backup_errors_total{job="etcdpy"}[65m])) > 0
@@ -431,6 +504,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} could not continue the backup as the leader"
           runbook: docs/runbooks/backup-target.md
+          problem: backup
 
       - alert: EtcdpyBackupNotShipped
         expr: max by (job) (etcdpy_backup_shipping{job="etcdpy"}) == 0
@@ -439,6 +513,7 @@ groups:
         annotations:
           summary: "No member of {{ $labels.job }} is shipping the continuous backup"
           runbook: docs/runbooks/backup-target.md
+          problem: backup
 
       - alert: EtcdpyVersionsDiffer
         expr: count by (job) (count by (job, version) (etcdpy_build_info{job="etcdpy"})) > 1

@@ -12,6 +12,7 @@ from typing import Any
 
 import pytest
 
+from etcdpy.base.problems import Name
 from etcdpy.server.monitoring.metrics.exposition import Kind, Metric
 from etcdpy.server.monitoring.metrics.member import METRICS
 from tests.harness.batching import parametrize_batched
@@ -112,6 +113,25 @@ def test_an_alert_describes_the_problem_and_is_documented(rule: dict[str, Any]) 
     runbook = rule["annotations"]["runbook"]
     assert title_of_item(GUIDE, rule["alert"]).endswith(f"](../{runbook.removeprefix('docs/')})")
     assert f"`{rule['alert']}`" in (ROOT / runbook).read_text()
+
+
+def test_the_alerts_name_every_problem_and_no_other() -> None:
+    assert {rule["annotations"].get("problem") for rule in alerts()} - {None} == {*Name}
+
+
+@parametrize_batched("rule", alerts())
+def test_an_alert_has_a_problem_unless_it_is_a_rate_over_time(rule: dict[str, Any]) -> None:
+    is_rate = all(re.search(r"\[\d+[smhd]\]", one) for one in re.split(r"\bor\b", rule["expr"]))
+    # A cluster of mixed versions is OK, so that the check passes during an upgrade.
+    is_exempt = is_rate or rule["alert"] == "EtcdpyVersionsDiffer"
+    assert ("problem" in rule["annotations"]) != is_exempt, rule["alert"]
+    for name in re.findall(r'etcdpy_problem\{[^}]*name="([^"]*)"', rule["expr"]):
+        assert rule["annotations"]["problem"] == name
+
+
+def test_the_guide_explains_every_problem() -> None:
+    section = GUIDE.read_text().partition("\n## Check from cron")[2].partition("\n## ")[0]
+    assert {*re.findall(r"`([\w-]+)`(?:,| \|)", section)} >= {*Name}
 
 
 def test_panels_have_unique_ids_and_do_not_overlap() -> None:

@@ -4,6 +4,7 @@ The ports are fixed, so each test has a network namespace of its own.
 """
 
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -12,9 +13,12 @@ from pathlib import Path
 import pytest
 
 import etcdpy
-from tests.cli.init.commands import ISOLATED, init
+from etcdpy.cli.init import templates
+from etcdpy.cli.init.service import PROFILE
+from tests.cli.init.commands import ISOLATED, MACHINES, init
 from tests.harness.patient_etcdctl import PATIENT_VARIABLES
 from tests.style.blocks import get_block
+from tests.style.files import ROOT
 
 LOOPBACK = ("127.0.0.1", "127.0.0.2", "127.0.0.3")
 _PRELUDE = """
@@ -72,6 +76,32 @@ def test_the_printed_commands_give_a_cluster_that_repairs_itself():
 def test_the_trial_of_the_manual():
     trial = get_block("docs/start/production-cluster.md", "init trial").text
     assert '"value":"hello"' in shell(trial)
+
+
+def test_the_line_for_cron_prints_only_problems(tmp_path):
+    page = (ROOT / "docs/start/production-cluster.md").read_text()
+    (line,) = re.findall(r"(?m)^\S+ \* \* \* \* (.*)", page)
+    assert "%" not in line  # cron would end the command there
+    line = line.replace("--check", "--check --accept disk")  # the disk here may be nearly full
+    for machine, address in zip(MACHINES, LOOPBACK, strict=True):
+        line = line.replace(machine, address)
+    Path("job").write_text(line.replace(str(PROFILE), "./profile"))
+    init("prod", *LOOPBACK)
+    profile = Path("prod", LOOPBACK[0], PROFILE.name).read_text()
+    profile = profile.replace(templates.SECRETS, f"{tmp_path}/prod/{LOOPBACK[0]}")
+    Path("profile").write_text(
+        profile.replace(templates.PROGRAMS, str(Path(sys.executable).parent))
+    )
+    variables = PATIENT_VARIABLES | {"PATH": "/usr/bin:/bin"}
+    output = shell(f"""
+        job() {{ env -i {" ".join(map("=".join, variables.items()))} sh job 2>&1; }}
+        for last in 3 2 1; do etcdpy run prod/127.0.0.$last & done
+        (. prod/root.sh; voters)
+        while job | grep . >&2; do sleep 1; done
+        kill $!; wait $! || true
+        until job | grep '^WARNING.*{LOOPBACK[0]} is down'; do sleep 1; done
+    """)
+    assert "[member]" in output
 
 
 @pytest.mark.parametrize("order", ["1 3 2", "2 1 3"])

@@ -144,6 +144,26 @@ def test_kept_copies_alert_until_they_are_removed(tmp_path: Path) -> None:
     subprocess.run([program("promtool"), "test", "rules", str(path)], check=True)
 
 
+def test_only_a_second_cluster_alerts_sooner_than_a_rolling_restart_ends(tmp_path: Path) -> None:
+    names = ("split", "disk", "access", "open-api", "open-guest")
+    series = [
+        {"series": f'etcdpy_problem{{job="etcdpy",name="{name}"}}', "values": "1x40 0x5"}
+        for name in names
+    ]
+    series.append({"series": 'up{job="etcdpy"}', "values": "1x45"})
+    firing = 'count by (severity) (ALERTS{alertstate="firing"})'
+    critical = {"labels": '{severity="critical"}', "value": 1}
+    warnings = {"labels": '{severity="warning"}', "value": 4}
+    checks = [
+        {"expr": firing, "eval_time": time, "exp_samples": samples}
+        for time, samples in (("10m", [critical]), ("35m", [critical, warnings]), ("45m", []))
+    ]
+    tests = [{"interval": "1m", "input_series": series, "promql_expr_test": checks}]
+    path = tmp_path / "tests.yml"
+    path.write_text(json.dumps({"rule_files": [str(ALERTS)], "tests": tests}))
+    subprocess.run([program("promtool"), "test", "rules", str(path)], check=True)
+
+
 def test_alerts_fire_while_a_member_is_down_and_resolve_when_it_returns(tmp_path: Path) -> None:
     with Cluster(Kind.ETCDPY, tmp_path, 3).start() as cluster, prometheus(tmp_path, cluster) as url:
 
