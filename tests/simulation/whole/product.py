@@ -13,6 +13,8 @@ from tests.simulation.whole.system.kernel import KERNEL, current_process
 #: Shorter than the product's, so that a scenario takes a minute or two of virtual time.
 PROMOTE_AFTER_S = 3
 EVICT_AFTER_S = 40
+#: What each member reports, in place of the memory of the real process.
+RESIDENT_BYTES = 1 << 20
 
 
 class _Handler(logging.Handler):
@@ -120,7 +122,7 @@ def shorten_history(event_count: int) -> None:
 
 
 def limit_memory(limit_bytes: int) -> None:
-    """Let members find this memory limit. No member may have started yet."""
+    """Let members find this memory limit. Their pools keep the sizes from their start."""
     import_module("etcdpy.base.system.memory").find_usable_bytes = lambda: limit_bytes
 
 
@@ -150,6 +152,7 @@ def _detach_from_real_process() -> None:
     from etcdpy.base import logs
     from etcdpy.cli.serve import log_outputs, member_process, memory_keeper
     from etcdpy.server.backup import opening
+    from etcdpy.server.monitoring import process_stats
     from etcdpy.store.disk.flusher import KernelFlusher
 
     for owner, names in {
@@ -162,6 +165,7 @@ def _detach_from_real_process() -> None:
             getattr(owner, name)
             setattr(owner, name, lambda *_, **__: None)
     memory_keeper.MemoryKeeper.run = lambda _: asyncio.Event().wait()
+    process_stats.find_resident_bytes = lambda: RESIDENT_BYTES
     opening.DirectoryTarget = lambda _path: BUCKET
     # Some machines have the kernel's asynchronous sync, and the others use a thread.
     KernelFlusher.create = lambda: disks.Flusher() if KERNEL.random.random() < 0.7 else None

@@ -9,6 +9,7 @@ from tests import robustness
 from tests.simulation.whole import advice, faults, holders, operator, passwords, v2_clients
 from tests.simulation.whole.node import Node, wait_until
 from tests.simulation.whole.product import EVICT_AFTER_S
+from tests.simulation.whole.status_check import expect_check
 from tests.simulation.whole.system.kernel import KERNEL
 from tests.simulation.whole.violation import fail
 from tests.simulation.whole.world import PATIENCE_S, Mode, World
@@ -258,3 +259,4 @@ async def finish(world: World) -> None:
         await world.ledger.read(node, with_values=True)
     await asyncio.sleep(3.0)  # in which a repaired member deletes its old files
     world.ledger.check_copies()
+    await expect_check(world)

@@ -8,6 +8,7 @@ import pytest
 import time_machine
 
 from etcdpy import Client
+from etcdpy.cli.etcdctl.v2.etcdctl import main as v2_main
 from tests.cli.etcdctl.in_process import run
 from tests.cli.init.commands import init
 from tests.harness.cluster import Cluster, request_json
@@ -17,6 +18,7 @@ from tests.harness.metrics import metrics
 from tests.harness.ports import free_port
 from tests.harness.process import Kind, Member, ServerError, wait_until
 from tests.harness.releases import PREVIOUS, unpack_release
+from tests.harness.unready import Unready, restart_unready
 
 RULES = "etcdpy.server.monitoring.problem_rules"
 CODES = {"OK": 0, "WARNING": 1, "CRITICAL": 2, "UNKNOWN": 3}
@@ -98,6 +100,15 @@ def test_an_upgrade_from_the_previous_release_is_never_critical(tmp_path):
         expect(members, "OK", never="CRITICAL")
 
 
+def test_a_suspended_member_is_critical_until_it_is_replaced(tmp_path):
+    with Cluster(Kind.ETCDPY, tmp_path, 3, links=True).start() as cluster:
+        member = cluster.followers()[0]
+        restart_unready(cluster, member, Unready.SUSPENDED)
+        expect([cluster.leader()], "CRITICAL", f"{member.name} is suspended")
+        cluster.replace(member)
+        expect(cluster.members, "OK")
+
+
 def test_a_member_that_cannot_be_asked_is_critical(single):
     expect([single], "CRITICAL", "no endpoint responds", single.client_url, never="OK")
     single.start().send_signal(signal.SIGSTOP)
@@ -173,7 +184,10 @@ def test_different_flags_and_a_wrong_clock_are_named(tmp_path):
     with Cluster(Kind.ETCDPY, tmp_path, 3, clocks=True).start() as cluster:
         leader, (odd, _) = cluster.leader(), cluster.followers()
         odd.move_clock(-3600)
-        assert leader.name not in expect([leader], "WARNING", f"the clock of {odd.name} differs")
+        text = f"the clock of {odd.name} differs"
+        wait_until(
+            lambda: expect([leader], "WARNING", text).count("differs") == 1, DEADLINE_S, text
+        )
         odd.move_clock(0)
         expect([leader], "OK")
         for options, text in [
@@ -214,8 +228,8 @@ def test_an_open_api_counts_once_it_has_keys_and_can_be_accepted(single):
 
 def test_only_root_learns_of_an_open_guest_role(single):
     def v2(*words):
-        variables = {"ETCDCTL_API": "2", "ETCDCTL_ENDPOINTS": single.client_url}
-        assert run(list(words), variables, b"", "/")[0] == 0
+        variables = {"ETCDCTL_ENDPOINTS": single.client_url}
+        assert run(list(words), variables, b"", "/", v2_main)[0] == 0
 
     single.start()
     v2("user", "add", "root:secret")

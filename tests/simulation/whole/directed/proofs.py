@@ -1,16 +1,14 @@
 """A repair deletes old files only with proof, and a member's past does not hold it up."""
 
 import asyncio
-import json
 from functools import partial
 
-from etcdpy.base.api_warnings import ACTIVITY_PATH
-from etcdpy.http.grpc.client import Client
 from etcdpy.store.disk.files import OsFiles
 from tests.simulation.whole import operator
 from tests.simulation.whole.node import DATA, Node, wait_until
 from tests.simulation.whole.product import EVICT_AFTER_S
 from tests.simulation.whole.scenarios import check_health, create_cluster
+from tests.simulation.whole.status_check import fetch_report
 from tests.simulation.whole.system.kernel import KERNEL
 from tests.simulation.whole.violation import fail
 from tests.simulation.whole.world import PATIENCE_S, Mode, World
@@ -44,11 +42,7 @@ async def _expect_deletion(world: World, node: Node) -> World:
 
 
 async def _read_status(node: Node) -> str:
-    client = Client(node.client_url)
-    result = await client.call(ACTIVITY_PATH, b"", timeout_s=10)
-    await client.close()
-    report = result.message[result.message.index(b'{"') :]
-    return " ".join(json.loads(report)["advice"])
+    return " ".join((await fetch_report(node))["advice"])
 
 
 async def _lose_writes(world: World, write_count: int, damage, *, elects: bool = False) -> Node:

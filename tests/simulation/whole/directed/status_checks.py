@@ -1,0 +1,38 @@
+"""The states that `cluster status --check` must report, and that real processes reach slowly."""
+
+from tests.simulation.whole import faults, product
+from tests.simulation.whole.scenarios import create_cluster, finish
+from tests.simulation.whole.status_check import expect_check
+from tests.simulation.whole.world import Mode, World
+
+
+async def _begin(seed: int) -> World:
+    world = World(seed, Mode.JOIN, 3)
+    await create_cluster(world)
+    await world.write(5)
+    await expect_check(world)
+    return world
+
+
+async def the_check_reports_a_disk_that_fills_or_stalls(seed: int) -> World:
+    world = await _begin(seed)
+    node = world.nodes[0]
+    world.spawn(world.keep_writing())
+    node.disk.capacity_bytes = 1 << 30
+    await expect_check(world, "warning disk: the disk of m1 is nearly full")
+    async with faults.full_disk(world, node):
+        await expect_check(world, "critical disk")
+    await expect_check(world)
+    async with faults.stalled_disk(world, node):
+        await expect_check(world, "warning member: m1")
+    await finish(world)
+    return world
+
+
+async def the_check_reports_scarce_memory(seed: int) -> World:
+    world = await _begin(seed)
+    product.limit_memory(product.RESIDENT_BYTES)
+    await expect_check(world, "warning memory")
+    product.limit_memory(2 * product.RESIDENT_BYTES)
+    await finish(world)
+    return world
