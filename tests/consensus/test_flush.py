@@ -23,6 +23,7 @@ NO_SPACE = OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
 @pytest.fixture(autouse=True)
 def _held_flushes_are_not_slow(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sync_choice, "SLOW_S", float("inf"))
+    monkeypatch.setattr(writer_module, "_ENCODE_S_MAX", 3600.0)
 
 
 class HeldFlusher:
