@@ -300,7 +300,7 @@ class Node:
 
     def has_dialled(self, other: "Node") -> bool:
         peer = self.find_peer(other.id)
-        return peer is not None and peer.clock_ahead_ns is not None
+        return peer is not None and peer.clock_reading is not None
 
     def send(self, *messages: Message) -> None:
         self.transport.send(messages)

@@ -314,6 +314,7 @@ class Instance(Host):
         """Start the member, and stop it on request or on removal. Raises: FatalError."""
         self.member = member
         self.plan.conditions.apply_to(member)
+        member.replica.ttl_clock.is_shared = self.plan.is_in_cluster
         try:
             await self._serve_until_stopped(member, listeners)
         finally:

@@ -1,0 +1,105 @@
+"""`ClusterClock`: the time of v2's TTLs, in which the voters outvote a wrong clock.
+
+1. The time is the median of the voters' clocks. A member that is close to it uses its own clock.
+2. Each clock is held as its distance from our steady clock, so a local jump moves only our own. A
+   silent voter keeps its last reading, and a clock from before this release has no vote.
+3. In doubt, a TTL starts at the later time and ends by the earlier one. It can then last too long,
+   but not too short. Doubt is a tie, or a reading from before a local jump.
+"""
+
+from typing import Final
+
+from etcdpy.base.go.durations import NS_PER_S
+from etcdpy.cluster.membership.clocks import DIFFERENCE_MAX_NS, RELEASED_NS, WallClock
+from etcdpy.cluster.peers.stream import ClockReading
+from etcdpy.cluster.peers.transport import PeerTransport
+from etcdpy.consensus.status import Status
+from etcdpy.tree.tree import Tree
+
+#: The most by which doubt delays a TTL, or a dead holder's lock could stay for years. It exceeds
+#: the error of a wrong time zone.
+DOUBT_NS_MAX: Final = 24 * 3600 * NS_PER_S
+#: The clocks are compared again once the local one has moved this far, by running or by a jump.
+_REUSE_NS: Final = NS_PER_S // 10
+
+
+class ClusterClock:
+    """Use it on the member's event loop, and call `passed_ns` regularly."""
+
+    def __init__(
+        self, local: WallClock, transport: PeerTransport, status: Status, tree: Tree
+    ) -> None:
+        #: Set if all members run in this process, whose host program may fake their one clock.
+        self.is_shared = False
+        self._local = local
+        self._wall_ns = local.wall_ns
+        self._transport = transport
+        self._status = status
+        self._tree = tree
+        self._readings: dict[int, ClockReading] = {}  # the last of each peer
+        self._valid_at: dict[int, int] = {}  # the `own_ns` with which each is known to hold
+        self._reused_from_ns = self._reused_until_ns = 0  # by the local clock
+        self._earliest_ns = self._latest_ns = 0  # the corrections of the local clock
+
+    def now_ns(self) -> int:
+        """Return the time from which a TTL counts, in Unix nanoseconds."""
+        now_ns = self._wall_ns()
+        if not self._reused_from_ns <= now_ns < self._reused_until_ns:
+            self._compare(now_ns)
+        return now_ns + self._latest_ns
+
+    def passed_ns(self) -> int:
+        """Return the time by which keys expire, and log a local clock that is wrong or jumps."""
+        self._local.check(has_peers=bool(self._readings))
+        self._compare(now_ns := self._wall_ns())
+        return now_ns + self._earliest_ns
+
+    def _compare(self, now_ns: int) -> None:
+        own_ns = now_ns - self._local.steady_ns()
+        self._collect()
+        earliest_ns, latest_ns = self._vote(now_ns, own_ns)
+        # A correction that came and went at the limit would leave gaps that count as outages.
+        limit_ns = DIFFERENCE_MAX_NS // (2 if self._earliest_ns else 1)
+        self._earliest_ns = earliest_ns - now_ns if abs(earliest_ns - now_ns) > limit_ns else 0
+        self._latest_ns = latest_ns - now_ns if abs(latest_ns - now_ns) > limit_ns else 0
+        # After a start, each pong must count at once, until a majority of clocks is known.
+        is_known = self.is_shared or 2 * (len(self._readings) + 1) > len(self._status.conf.voters)
+        self._reused_from_ns, self._reused_until_ns = now_ns, now_ns + _REUSE_NS * is_known
+
+    def _collect(self) -> None:
+        peers = () if self.is_shared else self._transport.peers
+        readings, valid_at = self._readings, self._valid_at
+        for member_id in readings.keys() - {peer.member_id for peer in peers}:
+            del readings[member_id], valid_at[member_id]
+        for peer in peers:
+            old, new = readings.get(peer.member_id), peer.clock_reading
+            if new is None or new is old:
+                continue
+            if old is not None and _agree(old.peer_ns, new.peer_ns):
+                # Our steady clock has not stopped, so the other readings of that time hold too.
+                held = [one for one in valid_at if _agree(valid_at[one], old.own_ns)]
+                valid_at.update(dict.fromkeys(held, new.own_ns))
+            readings[peer.member_id], valid_at[peer.member_id] = new, new.own_ns
+
+    def _vote(self, now_ns: int, own_ns: int) -> tuple[int, int]:
+        """Return the earliest and the latest time that the median may be."""
+        # If our clock has jumped since a reading, it may be wrong now. Or this machine was frozen,
+        # steady clock included, and the reading is outdated. Only the next pong can tell.
+        clocks = {self._transport.identity.member_id: (now_ns, now_ns)}
+        for member_id, reading in self._readings.items():
+            peer_ns = now_ns - own_ns + reading.peer_ns
+            is_valid = _agree(self._valid_at[member_id], own_ns)
+            clocks[member_id] = peer_ns, peer_ns if is_valid else now_ns
+        known = (clocks[voter] for voter in self._status.conf.voters if voter in clocks)
+        votes = [vote for vote in known if vote[0] >= RELEASED_NS]
+        if not votes:
+            return self._local.now_ns(), self._local.now_ns()
+        low, high = (len(votes) - 1) // 2, len(votes) // 2
+        # The leader may know a clock that breaks our tie, and the log shows its time.
+        likely_ns = max(sorted(votes)[low][0], self._tree.expiry.outages.synced_ns)
+        earliest_ns = max(sorted(map(min, votes))[low], RELEASED_NS)
+        return earliest_ns, min(sorted(map(max, votes))[high], likely_ns + DOUBT_NS_MAX)
+
+
+def _agree(one_ns: int, other_ns: int) -> bool:
+    return abs(one_ns - other_ns) <= DIFFERENCE_MAX_NS
