@@ -11,7 +11,7 @@ from etcdpy.base.go.flag_syntax import FlagError
 from etcdpy.base.go.gotext import go_quote
 from etcdpy.cli.common.flags import parse_flags, strip_flags
 from etcdpy.cli.etcdctl.commands.dispatch import load_handler
-from etcdpy.cli.etcdctl.errors import NO_CONNECTION, CtlError
+from etcdpy.cli.etcdctl.errors import BAD_INPUT, NO_CONNECTION, CtlError
 from etcdpy.cli.etcdctl.invocation import Invocation
 from etcdpy.cli.etcdctl.parsing.command import Command
 from etcdpy.cli.etcdctl.parsing.command_table import (
@@ -40,6 +40,9 @@ def run(words: Sequence[str]) -> int:
     try:
         options, arguments = parse_flags(words, flags_of(command))
     except FlagError as error:
+        if command.name == "cluster status" and "--check" in words:
+            print(f"UNKNOWN: {error} [usage]")  # the usual exit code would be a mere warning
+            return BAD_INPUT
         unknown = str(error).removeprefix("unknown flag: ")
         known = [flag.name for flag in flags_of(command)]
         from etcdpy.cli.etcdctl.parsing import v2_hints

@@ -99,6 +99,7 @@ class DiskSpace:
         self.job = Job("disk space monitor", self._update, fail)
         self.volumes: dict[str, Volume] = {}  # by DATA, WAL and SNAPSHOTS; these may be the same
         self.room = Room.AMPLE
+        self.is_missing = False  # the data directory has been deleted, moved or unmounted
         self.is_serving = False  # set by the member once it has replayed its log
         self.on_change: Callable[[], None] = lambda: None
         self._reserves = reserves
@@ -157,7 +158,9 @@ class DiskSpace:
                 sizes[volume.directory] = wanted_bytes
         try:
             self._classify(await to_thread(self._resize_and_measure, sizes))
+            self.is_missing = False
         except OSError as error:
+            self.is_missing = error.filename == self._paths.get(DATA, "")
             if not self._has_warned:
                 log.warning("cannot maintain the reserve of disk space: %s", reason_of(error))
             self._has_warned, self._is_allocating = True, False

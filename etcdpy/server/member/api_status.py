@@ -14,6 +14,7 @@ from etcdpy.base.problems import Name, Problem
 from etcdpy.http.grpc.calls import Call
 from etcdpy.http.grpc.methods import Method
 from etcdpy.pb.messages.api_status import ApiStatusResponse
+from etcdpy.server.settings.config import Config
 from etcdpy.server.v2.auth.documents import read_role
 from etcdpy.server.v2.auth.store import ROLES, USERS
 from etcdpy.server.v2.backend import Backend
@@ -29,11 +30,12 @@ class ApiStatus(Method):
     The request is empty. The response is `ApiStatusResponse` of `pb/api_status.proto`.
     """
 
-    def __init__(self, v2: Backend, v3: V3Backend, *, serves_v2: bool) -> None:
+    def __init__(self, v2: Backend, v3: V3Backend, config: Config) -> None:
         self._v2 = v2
         self._v3 = RootCheck(v3)
         self._kv_machine = v3.kv_machine
-        self._serves_v2 = serves_v2
+        self._serves_v2 = config.enable_v2
+        self._wants_auth = bool(config.root_password_file)
         self._logged: list[str] = []
         self._read_role = lru_cache(1)(read_role)
 
@@ -61,6 +63,10 @@ class ApiStatus(Method):
 
     def find_problems(self) -> Iterator[Problem]:
         """Yield those warnings, except for an open API that has no keys."""
+        has_auth = self._v3.is_enabled() or self._v2.authorizer.store.peek_enabled()
+        if self._wants_auth and not has_auth:
+            cause = "authentication has been disabled in both APIs, despite --root-password-file"
+            yield Problem(Name.ACCESS, cause, "restart a member to enable it again")
         counts = {
             V2_IS_OPEN: self._v2.tree.usage.keys,
             V3_IS_OPEN: len(self._kv_machine.store.live),

@@ -284,7 +284,7 @@ class Member:
         )
         methods[RESIZE_PATH.encode()] = resize.Resize(own, self.v2, replica.level)
         guard_both_apis(self.v2, RootCheck(own), methods)
-        self._api_status = ApiStatus(self.v2, own, serves_v2=config.enable_v2)
+        self._api_status = ApiStatus(self.v2, own, config)
         self.reporter = Reporter(self.monitor.sources, self.usage, own, self._tls.dialing)
         self._standing = left_behind.LeftBehindMonitor(
             config,

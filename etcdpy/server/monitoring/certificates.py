@@ -9,9 +9,11 @@ from contextlib import suppress
 from etcdpy.base.go.urls import TLS_SCHEMES, parse_listen_url
 from etcdpy.base.manual import MANUAL
 from etcdpy.base.problems import CRITICAL, WARNING, Name, Problem
+from etcdpy.http.tls.chains import TrustStore
 from etcdpy.http.tls.contexts import ClientTls, ServerTls
 from etcdpy.http.tls.expiry import describe_expiry, read_certificates, read_expiries
 from etcdpy.http.tls.settings import TlsError
+from etcdpy.http.tls.x509 import KeyUsage
 from etcdpy.server.monitoring.reasons import REPAIR_CERTIFICATES
 
 log = logging.getLogger("etcdpy.embed")
@@ -39,6 +41,9 @@ class CertificateMonitor:
         ]
         self._all = [*self._peers, clients] if clients else self._peers
         self._known: dict[ServerTls | ClientTls, tuple[ssl.SSLContext, dict[str, float]]] = {}
+        # A member may trust its peers but not itself, so only a change is a problem.
+        self._trusted = {tls for tls in self._peers if _trusts_itself(tls)}
+        self._distrusted: dict[ServerTls | ClientTls, bool] = {}
         self._logged: list[str] = []
 
     def expiries(self) -> dict[str, float]:
@@ -61,6 +66,9 @@ class CertificateMonitor:
             if tls.error:
                 cause = f"{name} cannot load its certificates, and would not restart: {tls.error}"
                 yield Problem(Name.CERTIFICATE, cause, REPAIR_CERTIFICATES)
+            elif self._distrusted.get(tls):
+                cause = f"{tls.settings.trusted_ca_file} of {name} lacks the CA of its certificate"
+                yield Problem(Name.CERTIFICATE, cause, REPAIR_CERTIFICATES)
 
     def log_expired(self) -> None:
         """Log an error for each file that has expired since the last call."""
@@ -78,6 +86,7 @@ class CertificateMonitor:
                 if tls not in self._known or self._known[tls][0] is not context:
                     expiries = read_expiries(settings.cert_file, settings.trusted_ca_file)
                     self._known[tls] = context, expiries
+                    self._distrusted[tls] = tls in self._trusted and not _trusts_itself(tls)
                 for path, expiry_s in self._known[tls][1].items():
                     found[path] = min(expiry_s, found.get(path, expiry_s))
         return found
@@ -85,6 +94,11 @@ class CertificateMonitor:
 
 def _describe_expired(expiries: dict[str, float]) -> list[str]:
     return [f"the {text}" for one in expiries.items() if (text := describe_expiry(*one))]
+
+
+def _trusts_itself(tls: ServerTls | ClientTls) -> bool:
+    store = TrustStore(read_certificates(tls.settings.trusted_ca_file), KeyUsage.SERVER)
+    return any(map(store.knows, read_certificates(tls.settings.cert_file)))
 
 
 def _find_life_s(path: str, expiry_s: float) -> float:

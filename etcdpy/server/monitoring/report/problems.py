@@ -21,10 +21,8 @@ def check_members(
 ) -> Iterator[Problem]:
     """Yield what is missing, even while the cluster repairs it. `situation` has the remedies."""
     voters = [part for part in parts if not part.member.is_learner]
-    working_count = sum(_may_vote(part, leader) for part in voters)
-    if working_count < majority(len(voters)):
-        cause = f"the cluster has no quorum, because {working_count} of {len(voters)} voters work"
-        yield Problem(Name.QUORUM, cause, severity=CRITICAL)
+    if sum(_may_vote(part, leader) for part in voters) < majority(len(voters)):
+        yield Problem(Name.QUORUM, "the cluster has no quorum", severity=CRITICAL)
     elif leader is None:
         yield Problem(Name.QUORUM, "no member that responded is the leader")
     if len(voters) < size:

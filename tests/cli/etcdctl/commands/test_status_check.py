@@ -3,6 +3,7 @@
 import json
 import signal
 from datetime import UTC, datetime, timedelta
+from types import SimpleNamespace
 
 import pytest
 import time_machine
@@ -110,14 +111,16 @@ def test_a_suspended_member_is_critical_until_it_is_replaced(tmp_path):
 
 
 def test_a_member_that_cannot_be_asked_is_critical(single):
-    expect([single], "CRITICAL", "no endpoint responds", single.client_url, never="OK")
+    expect([single], "CRITICAL", "no endpoint serves", single.client_url, never="OK")
     single.start().send_signal(signal.SIGSTOP)
     expect([single], "CRITICAL", "no response", flags=["--command-timeout=300ms"], never="OK")
     single.send_signal(signal.SIGCONT)
     expect([single], "OK")
 
 
-@pytest.mark.parametrize("flag", ["--accept=typo", "-w=fields", "word", "--cacert=/missing"])
+@pytest.mark.parametrize(
+    "flag", ["--accept=typo", "-w=fields", "word", "--typo", "--cacert=/missing"]
+)
 def test_a_wrong_command_line_cannot_tell(single, flag):
     expect([single], "UNKNOWN", flags=[flag])
     assert etcdctl([single], "cluster", "status", "--accept=disk")[0] == 128
@@ -215,7 +218,8 @@ def test_an_open_api_counts_once_it_has_keys_and_can_be_accepted(single):
         assert request_json(single.client_url, "POST", f"/v3/auth/{path}", body).status == 200
     expect([single], "OK", flags=root)
     expect([single], "UNKNOWN", "user name is empty")
-    expect([single], "UNKNOWN", "authentication failed", flags=["--user=root:wrong"])
+    down = SimpleNamespace(client_url=f"http://127.0.0.1:{free_port()}")
+    expect([single, down], "UNKNOWN", "authentication failed", flags=["--user=root:wrong"])
     single.request("PUT", "/v2/keys/a", {"value": "1"})
     expect([single], "WARNING", "the v2 API is open", "[open-api]", flags=root)
     expect([single], "OK", "open-api", flags=[*root, "--accept=open-api"])
@@ -287,6 +291,10 @@ def test_a_certificate_warns_near_its_end(single, tmp_path):
         f"--listen-client-urls={single.client_url},https://127.0.0.1:{free_port()}",
         f"--cert-file={certificate}",
         f"--key-file={certificate.with_name('member-key.pem')}",
+        f"--listen-peer-urls={single.peer_url},https://127.0.0.1:{free_port()}",
+        f"--peer-cert-file={certificate}",
+        f"--peer-key-file={certificate.with_name('member-key.pem')}",
+        f"--peer-trusted-ca-file={certificate.with_name('ca.pem')}",
     )
     expect([single.start()], "OK")
     for life_days, left_days, status, text in [
@@ -305,3 +313,27 @@ def test_a_certificate_warns_near_its_end(single, tmp_path):
     expect([single], "WARNING", "would not restart")
     certificate.write_text(whole)
     expect([single], "OK")
+    init(str(tmp_path / "other"), "127.0.0.1")
+    for source, status, text in [("other", "WARNING", "lacks the CA"), ("prod", "OK", "")]:
+        certificate.with_name("ca.pem").write_text((tmp_path / source / "ca.pem").read_text())
+        expect([single], status, text)
+
+
+def test_files_that_a_restart_needs_and_disabled_authentication(single, tmp_path):
+    password, root = tmp_path / "password", ["--user=root:secret"]
+    password.write_text("secret")
+    single.options += (f"--root-password-file={password}",)
+    single.launch()
+    for path, status in [(password, "WARNING"), (single.data_dir, "CRITICAL")]:
+        expect([single], "OK", flags=root)
+        moved = path.rename(tmp_path / "moved")
+        expect([single], status, "restart", "[damage]", flags=root)
+        moved.rename(path)
+    with Client([single.client_url], user="root", password="secret") as client:
+        client.auth.disable()
+    variables = {"ETCDCTL_ENDPOINTS": single.client_url}
+    assert run(["--username=root:secret", "auth", "disable"], variables, b"", "/", v2_main)[0] == 0
+    expect([single], "WARNING", "disabled in both APIs")
+    single.stop()
+    single.launch()
+    expect([single], "OK", flags=root)

@@ -5,6 +5,7 @@ from concurrent.futures import wait
 from contextlib import closing
 from typing import Final
 
+from etcdpy.base.go.gotext import go_value
 from etcdpy.base.problems import CRITICAL, UNKNOWN, WARNING, Name, Problem, merge_problems
 from etcdpy.base.system.daemon_threads import DaemonThreads
 from etcdpy.cli.etcdctl.client.connection import Client
@@ -31,7 +32,9 @@ def check(invocation: Invocation) -> int:
         if invocation.output.format_name not in ("simple", "table", "json"):
             raise invocation.output.unsupported_format_error()
         if wrong := {*accepted} - {*Name}:
-            raise ArgumentsError(f"--accept takes {', '.join(Name)}, but not {min(wrong)!r}")
+            raise ArgumentsError(
+                f"--accept takes {', '.join(Name)}, but not {go_value(min(wrong))}"
+            )
         found = merge_problems(find_problems(_Survey(invocation).run()))
     except CtlError as error:
         found = [Problem("usage", safe_text(str(error)), severity=UNKNOWN)]

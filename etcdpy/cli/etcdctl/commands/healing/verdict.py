@@ -29,8 +29,10 @@ def find_problems(outcomes: Mapping[str, Outcome]) -> Iterator[Problem]:
         yield Problem(Name.SPLIT, cause, SPLIT_REMEDY, CRITICAL)
     elif clusters:
         yield from _read_problems(reports[clusters[0][0]])
-    elif all(one.severity == WARNING for one in failures):
-        yield failures[0]._replace(cause="no endpoint responds", severity=CRITICAL)
+    elif rejections := [one for one in failures if one.severity == UNKNOWN]:
+        failures = rejections  # a mere warning would suggest that the cluster has been seen
+    else:
+        yield failures[0]._replace(cause="no endpoint serves", severity=CRITICAL)
     yield from failures
 
 
