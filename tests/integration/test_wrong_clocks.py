@@ -109,7 +109,6 @@ def test_a_wrong_learner_has_no_vote(tmp_path):
         with Client(cluster.client_urls) as client:
             client.members.add([learner.peer_url], learner=True)
         cluster.configure_join(learner)
-        cluster.members.append(learner)
         learner.move_clock(-HOUR_S)
         learner.start()
         wait_for_pongs(cluster)
