@@ -6,12 +6,11 @@ There is no task: one event loop callback processes a batch and starts its write
 during the write forms the next batch (group commit without a timer). When the write completes, a
 second callback adds the entries to the in-memory log and processes the next batch. It sends the
 messages that waited for the write together with that batch's, and starts the next write. Only then
-does it apply committed entries and resolve reads, so that the disk stays busy. With inline writes
-(see `writer`), a single callback does it all.
+does it apply committed entries and resolve reads, so that the disk stays busy.
 """
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from functools import partial
 
 from etcdpy.base.error_texts import RAFT_INTERNAL, STOPPED, TOO_MANY, TOO_MANY_REQUESTS
@@ -47,7 +46,7 @@ from etcdpy.consensus.pump import (
 )
 from etcdpy.consensus.state import RaftConfig
 from etcdpy.consensus.status import Backlog, Status
-from etcdpy.consensus.writer import Writer, WriteTiming, as_fatal
+from etcdpy.consensus.writer import Writer, as_fatal
 
 # Limit for queued peer messages; peers resend any that are dropped. Proposals are limited by
 # queued_count_max and queued_bytes_max in RaftConfig.
@@ -70,13 +69,13 @@ class Driver:
         on_soft_state: Callable[[SoftState], None] | None = None,
         on_fatal: Callable[[FatalError], None],
         installer: SnapshotInstaller | None = None,
-        timing: WriteTiming | None = None,
+        is_synced: bool = True,
     ) -> None:
         """Create the driver. Nothing runs until `start` is called.
 
         `on_fatal` is called at most once, and nothing is written or sent after that. `installer`
-        may be omitted only if no peer can send a snapshot. `timing` decides which writes run inline
-        on the event loop.
+        may be omitted only if no peer can send a snapshot. `is_synced` is false for a storage
+        that never syncs.
 
         Raises: FatalError if the state that `storage` recovered is inconsistent.
         """
@@ -88,7 +87,7 @@ class Driver:
         self._transport = transport
         self._installer = installer
         self._tick_s = tick_s
-        self._timing = timing or WriteTiming()
+        self._is_synced = is_synced
         self._on_soft_state = on_soft_state
         self._on_fatal = on_fatal
         self._core = Raft(raft_config, storage, random_source)
@@ -101,11 +100,9 @@ class Driver:
         self._timer: asyncio.TimerHandle | None = None
         self._is_scheduled = False  # a callback to run a batch is scheduled
         self._is_stopped = False  # stopping, stopped or failed: no further batch starts
-        self._is_sending = False  # queued messages will be sent in the next event loop iteration
         self._outgoing: list[Message] = []  # of consecutive actions, to share one frame per peer
         self._has_failed = False
-        self._actions: Sequence[Action] = ()  # the current batch's actions
-        self._position = 0  # index of the next action in `_actions`
+        self._after_install: list[Action] = []  # the rest of a batch that installs a snapshot
         self._writing: Persist | Install | None = None  # the write running in the background
         self._inbox = Inbox()
         self._log_reader = LogReader(storage, raft_config.append_bytes_max, self._on_entries_read)
@@ -122,7 +119,7 @@ class Driver:
         """Start on the running event loop."""
         assert self._loop is None
         self._loop = running_loop()
-        self._writer = Writer(self._loop, self._timing, self._storage.flusher())
+        self._writer = Writer(self._loop, self._storage.flusher(), is_synced=self._is_synced)
         self._timer = self._loop.call_later(self._tick_s, self._tick)
         self.schedule()
 
@@ -320,23 +317,23 @@ class Driver:
         if count := len(batch.proposals):
             self.batch_sizes[(count - 1).bit_length()] += 1
             self.batched_count += count
-        self._actions, self._position = self._pump.begin(batch), 0
-        self._execute()
+        self._execute(self._pump.begin(batch))
 
-    def _execute(self) -> None:
-        """Execute the actions in order, stopping at the first one that must be waited for."""
-        self._is_sending = False
-        for action in self._actions[self._position :]:
-            self._position += 1
+    def _execute(self, actions: list[Action]) -> None:
+        """Execute the actions in order, and wait only for the installation of a snapshot."""
+        for position, action in enumerate(actions):
             if isinstance(action, (SendNow, SendAfterPersist)):
                 self._outgoing += action.messages
                 continue
             if self._outgoing:
                 self._send()
-            if not isinstance(action, (Persist, Install)):
-                self._do(action)
-            elif not self._write(action):
+            if isinstance(action, Persist):
+                self._persist(action)
+            elif isinstance(action, Install):
+                self._install(action, actions[position + 1 :])
                 return
+            else:
+                self._do(action)
         if self._outgoing:
             self._send()
         if self._writing is not None:
@@ -347,7 +344,7 @@ class Driver:
             self.schedule()
 
     def _send(self) -> None:
-        messages, self._outgoing, self._is_sending = self._outgoing, [], True
+        messages, self._outgoing = self._outgoing, []
         self._transport.send(messages)
 
     def _persisted(self) -> None:
@@ -356,8 +353,7 @@ class Driver:
         has_input = self._inbox.has_input or self._reads.can_request
         # A partly applied entry continues in a later iteration, so no batch may start in this one.
         if not has_input or self._is_stopped or pump.is_entry_in_progress:
-            self._actions, self._position = pump.persisted(), 0
-            self._execute()
+            self._execute(pump.persisted())
             return
         for action in pump.persisted(must_apply=False):
             assert isinstance(action, SendAfterPersist)
@@ -377,30 +373,19 @@ class Driver:
         elif isinstance(action, SoftState) and self._on_soft_state is not None:
             self._on_soft_state(action)
 
-    def _write(self, action: Persist | Install) -> bool:
-        """Write inline or start a background write; return whether to run the next action now."""
-        assert self._loop is not None
-        writer, storage = self._writer, self._storage
+    def _persist(self, action: Persist) -> None:
+        writer, storage, self._writing = self._writer, self._storage, action
         assert writer is not None
-        if isinstance(action, Install):
-            if self._installer is None:
-                raise FatalError(f"snapshot {action.meta.index} received by a member without peers")
-            self._writing = action
-            writer.submit(partial(self._installer.write, *action), self._written)
-            return False
-        if not writer.may_write_inline():
-            self._writing = action
-            begin = partial(storage.begin_write, *action)
-            if not (writer.may_flush() and writer.flush(begin, self._flushed)):
-                writer.submit(partial(storage.write, *action), self._written)
-            return True
-        if self._is_sending:  # flush the messages first, so that peers write in parallel
-            self._position -= 1
-            self._loop.call_soon(self._run_or_fail, self._execute)
-            return False
-        writer.write_inline(partial(storage.write, *action))
-        storage.mark_persisted(*action)
-        return True
+        begin = partial(storage.begin_write, *action)
+        if not (writer.may_flush() and writer.flush(begin, self._flushed)):
+            writer.submit(partial(storage.write, *action), self._written)
+
+    def _install(self, action: Install, rest: list[Action]) -> None:
+        assert self._writer is not None
+        if self._installer is None:
+            raise FatalError(f"snapshot {action.meta.index} received by a member without peers")
+        self._writing, self._after_install = action, rest
+        self._writer.submit(partial(self._installer.write, *action), self._written)
 
     def _flushed(self, error: Exception | None) -> None:
         assert error is None or isinstance(error, OSError)
@@ -426,7 +411,8 @@ class Driver:
             assert isinstance(written, Install)
             assert self._installer is not None
             self._installer.mark_persisted(*written)
-            self._execute()
+            rest, self._after_install = self._after_install, []
+            self._execute(rest)
 
     # ---- failure
 

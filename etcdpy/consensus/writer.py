@@ -5,10 +5,8 @@ This module knows nothing about Raft. The event loop submits jobs and is called 
 Handing a job to the thread and back costs 30 µs of CPU time, and more when the thread has to wait
 for the GIL. A log write therefore runs in the first of these ways that applies:
 
-- Inline on the event loop, if recent writes were fast and the loop has idle time. A member allows
-  this only with `--unsafe-no-fsync`, because a sync on a stalled disk would block the loop.
 - On the event loop as far as the page cache. The kernel then syncs the file asynchronously (see
-  `Flusher`).
+  `Flusher`), unless `--unsafe-no-fsync` skips the sync.
 - In the thread, if there is no flusher, if copying to the page cache has recently blocked, if the
   job needs more than a single write, or while the thread is much faster (see `sync_choice`).
 """
@@ -29,15 +27,12 @@ from etcdpy.consensus.sync_choice import SyncChoice
 Job = Callable[[], None]
 Done = Callable[[Exception | None], None]
 
-# Limit for the expected duration of an inline write. On slower disks, the cost of handing the write
-# to a thread is negligible.
-INLINE_S_MAX = 0.000_5
 # Limit for the expected time to encode a frame and copy it to the page cache.
 _ENCODE_S_MAX = 0.002
 # Decay of the recorded maximum per write. After one write of 10 ms, it takes 29 fast ones before
-# writes run inline again.
+# the event loop writes again.
 _DECAY = 0.9
-# The share of time that the event loop must be idle to write inline. A single sequential client
+# The share of time that the event loop must be idle to try the thread. A single client
 # leaves it idle at least a fifth of the time, and a heavy load almost never.
 _IDLE_SHARE_MIN = 0.1
 _WINDOW_S = 0.02
@@ -52,28 +47,13 @@ def as_fatal(error: Exception) -> FatalError:
     return fatal
 
 
-class WriteTiming:
-    """Tracks write latency and event loop load, to decide whether to write inline.
+class LoopLoad:
+    """Measures whether the event loop has idle time. The caller passes in all times, in seconds."""
 
-    The caller passes in all times, in seconds.
-    """
-
-    __slots__ = ("_began_s", "_busy_s", "_has_idle_time", "_inline_s_max", "_longest_s", "is_quick")
-
-    def __init__(self, inline_s_max: float = INLINE_S_MAX, *, is_quick: bool = False) -> None:
-        """Writes are fast while they take less than `inline_s_max`; `is_quick` assumes so."""
-        self._inline_s_max = inline_s_max
-        # decaying maximum of recent write durations
-        self._longest_s = 0.0 if is_quick else 2 * inline_s_max
-        self.is_quick = self._longest_s < inline_s_max  # recent writes were fast enough
+    def __init__(self) -> None:
         self._has_idle_time = True
         self._began_s = 0.0  # start of the current measurement window
         self._busy_s = 0.0  # total busy time at the start of the window
-
-    def wrote(self, took_s: float) -> None:
-        """Record the duration of a write."""
-        self._longest_s = max(took_s, self._longest_s * _DECAY)
-        self.is_quick = self._longest_s < self._inline_s_max
 
     def has_idle_time(self, now_s: float, busy_s: float) -> bool:
         """Return whether the event loop has idle time. `busy_s` is its cumulative busy time."""
@@ -88,19 +68,20 @@ class Writer:
     """Runs jobs one at a time, in order, and reports each result on the event loop."""
 
     def __init__(
-        self, loop: asyncio.AbstractEventLoop, timing: WriteTiming, flusher: Flusher | None = None
+        self, loop: asyncio.AbstractEventLoop, flusher: Flusher | None, *, is_synced: bool
     ) -> None:
         """Start the writer thread."""
         self._loop = loop
         self._flusher = flusher
         self._flush: tuple[Done, float] | None = None  # the running sync's callback and start time
         self._deferred: list[tuple[Job, Done] | None] = []  # jobs waiting for that sync
-        self._cache_timing = WriteTiming(_ENCODE_S_MAX)
+        self._is_synced = is_synced
+        # The decaying maximum of recent copies to the page cache. A real disk is not trusted yet.
+        self._encode_s = 2 * _ENCODE_S_MAX if is_synced else 0.0
         self._choice = SyncChoice()
         if flusher is not None:
             loop.add_reader(flusher.fileno(), self._flushed)
-        self._timing = timing
-        self._waited_s = 0.0  # total time that the event loop has blocked on the disk
+        self._load = LoopLoad()
         self._pending_count = 0  # jobs whose result has not been reported yet
         self._jobs: SimpleQueue[tuple[Job, Done] | None] = SimpleQueue()
         self._ended = asyncio.Event()
@@ -126,8 +107,7 @@ class Writer:
     def submit(self, job: Job, on_done: Done) -> None:
         """Run `job` in the thread, then call `on_done` on the event loop."""
         self._pending_count += 1
-        # Record a zero duration, so that a past slow write does not disable `flush` forever.
-        self._cache_timing.wrote(0.0)
+        self._encode_s *= _DECAY  # or one slow copy would disable `flush` forever
         if self._choice.thread_count:
             on_done = partial(self._end_timed_job, on_done, time.perf_counter())
         self._enqueue((job, on_done))
@@ -146,9 +126,9 @@ class Writer:
 
     def may_flush(self) -> bool:
         """Return whether the next log write can use `flush`. Call this on the event loop."""
-        if self._flusher is None or self._pending_count or self._choice.thread_count:
+        if self._pending_count or self._choice.thread_count or self._encode_s >= _ENCODE_S_MAX:
             return False
-        return self._cache_timing.is_quick
+        return self._flusher is not None or not self._is_synced
 
     def flush(self, begin: Callable[[], int | None], on_done: Done) -> bool:
         """Call `begin` to write to the log, then sync the handle that it returns asynchronously.
@@ -156,14 +136,18 @@ class Writer:
         `on_done` is called on the event loop when the sync finishes. Return False, having done
         nothing, if `begin` returns None. Exceptions from `begin` propagate.
         """
-        assert self._flusher is not None
         assert self._pending_count == 0
         began_s = time.perf_counter()
         handle = begin()
         now_s = time.perf_counter()
-        self._cache_timing.wrote(now_s - began_s)
+        self._encode_s = max(now_s - began_s, self._encode_s * _DECAY)
         if handle is None:
             return False
+        if self._flusher is None:
+            assert not self._is_synced
+            self._pending_count, self._flush = 1, (on_done, now_s)
+            self._loop.call_soon(self._flushed)
+            return True
         try:
             self._flusher.begin(handle)
         except OSError as error:  # fall back to the thread
@@ -174,28 +158,11 @@ class Writer:
             self._close_flusher()
             raise
         else:
-            self._pending_count += 1
-            self._flush = on_done, now_s
+            self._pending_count, self._flush = 1, (on_done, now_s)
         return True
 
-    def may_write_inline(self) -> bool:
-        """Return whether the next log write can use `write_inline`. Call this on the event loop."""
-        if self._pending_count or not self._timing.is_quick:
-            return False
-        return self._has_idle_time()
-
     def _has_idle_time(self) -> bool:
-        busy_s = thread_time() + self._waited_s
-        return self._timing.has_idle_time(time.perf_counter(), busy_s)
-
-    def write_inline(self, job: Job) -> None:
-        """Run the log write `job` inline on the event loop. Its exceptions propagate."""
-        assert self._pending_count == 0
-        began_s, cpu_s = time.perf_counter(), thread_time()
-        job()
-        took_s = time.perf_counter() - began_s
-        self._waited_s += took_s - (thread_time() - cpu_s)
-        self._timing.wrote(took_s)
+        return self._load.has_idle_time(time.perf_counter(), thread_time())
 
     async def stop(self) -> None:
         """Wait for the queued jobs to finish and for the thread to exit."""
@@ -220,22 +187,20 @@ class Writer:
                 break
             job, on_done = task
             error: Exception | None = None
-            began_s = time.perf_counter()
             try:
                 job()
             except Exception as raised:  # thread boundary: the event loop handles the error
                 error = raised
-            took_s = time.perf_counter() - began_s
-            self._loop.call_soon_threadsafe(self._done, on_done, error, took_s)
+            self._loop.call_soon_threadsafe(self._done, on_done, error)
         self._loop.call_soon_threadsafe(self._ended.set)
 
     def _flushed(self) -> None:
-        assert self._flusher is not None
         assert self._flush is not None
         (on_done, began_s), self._flush = self._flush, None
         error: OSError | None = None
         try:
-            self._flusher.end()
+            if self._flusher is not None:
+                self._flusher.end()
         except OSError as raised:
             error = raised
         deferred, self._deferred = self._deferred, []
@@ -244,15 +209,14 @@ class Writer:
                 self._jobs.put(task)
         took_s = time.perf_counter() - began_s
         # A busy event loop sees the end of a sync late, and would keep the GIL from the thread.
-        if self._choice.note_kernel_sync(took_s) and self._has_idle_time():
+        if self._is_synced and self._choice.note_kernel_sync(took_s) and self._has_idle_time():
             self._choice.begin_turn()
-        self._done(on_done, error, took_s)
+        self._done(on_done, error)
         for task in deferred:
             # after a failed sync, no job may touch the files
             if task is not None and error is not None:
-                self._done(task[1], error, took_s)
+                self._done(task[1], error)
 
-    def _done(self, on_done: Done, error: Exception | None, took_s: float) -> None:
+    def _done(self, on_done: Done, error: Exception | None) -> None:
         self._pending_count -= 1
-        self._timing.wrote(took_s)
         on_done(error)

@@ -18,11 +18,8 @@ from etcdpy.consensus.messages import (
     SoftState,
 )
 from etcdpy.consensus.state import RaftConfig
-from etcdpy.consensus.writer import WriteTiming
 from tests.consensus.harness import MemoryStorage
 from tests.harness.deadlines import DEADLINE_S
-
-NEVER = WriteTiming(0.0)  # never write on the event loop
 
 
 class GatedStorage(MemoryStorage):
@@ -108,7 +105,7 @@ class DriverFixture:
         apply_count_max: int = 1_024,
         queued_count_max: int = 16_384,
         queued_bytes_max: int = 1 << 20,
-        timing: WriteTiming = NEVER,
+        is_synced: bool = True,
     ) -> None:
         self.storage = storage if isinstance(storage, GatedStorage) else GatedStorage(storage)
         self.collector = Collector()
@@ -131,7 +128,7 @@ class DriverFixture:
             on_soft_state=self._on_soft_state,
             on_fatal=self._on_fatal,
             installer=self,
-            timing=timing,
+            is_synced=is_synced,
         )
 
     def read(self) -> "asyncio.Future[int]":

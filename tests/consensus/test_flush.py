@@ -283,7 +283,7 @@ def test_after_a_slow_write_the_next_writes_go_to_the_thread(
     async def main() -> None:
         fixture = await FlushFixture().ready()
         assert fixture.driver._writer is not None
-        fixture.driver._writer._cache_timing.wrote(10 * writer_module._ENCODE_S_MAX)
+        fixture.driver._writer._encode_s = 10 * writer_module._ENCODE_S_MAX
         count = 0
         while not fixture.flushed.begun:
             fixture.driver.propose(b"a")
@@ -331,5 +331,37 @@ def test_stopping_waits_for_the_flush_and_applies_its_entries() -> None:
         fixture.flushed.held.complete()
         await stopping
         assert fixture.collector.datas == [b"a"]
+
+    run(main)
+
+
+def test_the_idle_time_of_the_loop_is_measured_over_a_window() -> None:
+    load = writer_module.LoopLoad()
+    assert load.has_idle_time(10.0, 1.0)
+    assert not load.has_idle_time(10.1, 1.095)  # busy for 95 of 100 ms
+    assert not load.has_idle_time(10.11, 1.095)  # too soon for a new measurement
+    assert load.has_idle_time(10.2, 1.175)  # busy for 80 of 100 ms
+    assert load.has_idle_time(10.21, 1.185)
+
+
+@pytest.mark.interpreted
+def test_an_unsynced_write_needs_the_thread_only_while_that_has_a_job() -> None:
+    async def main() -> None:
+        storage, gate = FlushedStorage(), threading.Event()
+        storage.held.close()
+        storage.held = None
+        fixture = await DriverFixture(storage, is_synced=False).started()
+        fixture.driver.propose(b"a")
+        await run_loop()
+        assert (fixture.collector.datas, storage.threads) == ([b"a"], set())
+        job = fixture.driver.run_in_writer(gate.wait)
+        fixture.driver.propose(b"b")
+        await run_loop()
+        assert fixture.collector.datas == [b"a"]
+        gate.set()
+        await job
+        await fixture.until_applied(2)
+        assert storage.begun[-1] == [b"a"]
+        await fixture.driver.stop()
 
     run(main)
