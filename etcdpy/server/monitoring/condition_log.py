@@ -4,8 +4,8 @@ import logging
 
 from etcdpy.base.condition import SERVING, Reason, State
 from etcdpy.base.problems import OFTEN_CHOSEN, Problem, merge_problems
-from etcdpy.base.progress import printable
 from etcdpy.base.system.readiness import set_systemd_status
+from etcdpy.server.monitoring.report.display import display_text
 
 log = logging.getLogger("etcdpy.embed")
 
@@ -40,7 +40,7 @@ class ConditionLog:
         severities = {one.name: one.severity for one in before}
         for one in self._problems:
             if severities.pop(one.name, "") != one.severity:
-                log.warning("the cluster has a problem: %s [%s]", printable(one.text), one.name)
+                log.warning("the cluster has a problem: %s [%s]", display_text(one.text), one.name)
         for name in severities:
             log.info("the problem has ended [%s]", name)
         if self._problems[:1] != before[:1]:
@@ -49,5 +49,5 @@ class ConditionLog:
     def _set_status(self) -> None:
         status = self._reason.text or self._reason.state.value
         if self._problems and not self._reason.problem:
-            status += f", but {printable(self._problems[0].text)}"
+            status += f", but {display_text(self._problems[0].text)}"
         set_systemd_status(status)
