@@ -159,6 +159,26 @@ def test_the_leader_key_outlasts_a_pause_of_the_store_unless_the_primary_is_dead
         assert replaced_s <= TIMES_S["ttl"] + TIMES_S["loop_wait"]
 
 
+@pytest.mark.parametrize("kind", [Kind.ETCDPY], ids=str)  # etcd expires the key
+def test_the_primary_keeps_the_leader_key_while_its_member_is_an_hour_behind(
+    kind: Kind, tmp_path: Path
+) -> None:
+    with Cluster(kind, tmp_path / "cluster", 3, clocks=True) as cluster:
+        # A follower, so that the member that starts the TTL is not the one that ends it.
+        member = cluster.start().followers()[0]
+        # Without `use_proxies`, Patroni would discover the other members and might use one of them.
+        with Pair(tmp_path, {"url": member.client_url, "use_proxies": True}) as pair:
+            bootstrap(pair)
+            wait_renewed(cluster, pair)
+            created_index = leader_key(cluster)["createdIndex"]
+
+            member.move_clock(-3600)
+            member.wait_for_log("the clock of this machine was set back")
+            wait_renewed(cluster, pair)
+            assert leader_key(cluster).get("createdIndex") == created_index
+            assert "demot" not in pair.primary.log_text().lower(), pair.primary.log_tail()
+
+
 def leader_key(cluster: Cluster) -> dict[str, Any]:
     """Return the leader key's node, which is empty if it is missing, once there is a quorum."""
     response = cluster.request_any("GET", f"/v2/keys{FOLDER}/leader?quorum=true", also=(404,))
