@@ -10,6 +10,7 @@ add_machine() {
   boot $1; power_off $1; mkdir "$d/m$1/root/mnt/etcdpy-backup"; mount --bind "$d/backup" "$d/m$1/root/mnt/etcdpy-backup"; boot $1
   on $1 "ip address add 10.0.1.$((9 + $1))/24 dev eth0"; machine_at[10.0.1.$((9 + $1))]=$1
 }
+reboot() { on $1 sync; power_off $1; boot $1; on $1 "ip address add 10.0.1.$((9 + $1))/24 dev eth0"; }
 scp() { local to=${*: -1} one; to=${to#root@}; for one in "${@:2:$#-2}"; do tar -C "$(dirname "$one")" -c "$(basename "$one")" | on "${machine_at[${to%:}]}" 'tar -C /root -x'; done; }
 ssh() { on "${machine_at[${1#root@}]}" "cd; ${*:2}" </dev/null; }
 at_home() { (cd "$d/workstation"; PATH=$src/.venv/bin:$PATH; set -e; eval "$1") 2>&1; }

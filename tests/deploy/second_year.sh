@@ -9,7 +9,6 @@
 three="10.0.1.10 10.0.1.11 10.0.1.12"
 previous=$(cd "$src"; .venv/bin/python -c 'from tests.harness.releases import *; print(unpack_release(PREVIOUS))')
 for i in 1 2 3; do tar -C "$previous" -c etcdpy | on $i 'mkdir /root/previous; tar -C /root/previous -x'; done
-reboot() { on $1 sync; power_off $1; boot $1; on $1 "ip address add 10.0.1.$((9 + $1))/24 dev eth0"; }
 state() { echo 'systemctl is-active etcdpy'; }
 
 home "a folder of the previous release" ok "PYTHONPATH=$previous $src/.venv/bin/python -P -m etcdpy init prod $three --backup-url /mnt/etcdpy-backup
