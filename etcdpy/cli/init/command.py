@@ -20,7 +20,7 @@ from etcdpy.cli.init.addresses import CLIENT_PORT, is_loopback, parse_addresses,
 from etcdpy.cli.init.cluster_folder import Changes, write_cluster
 from etcdpy.cli.init.files import explaining_os_errors
 from etcdpy.cli.init.plan import Plan, load_plan
-from etcdpy.cli.init.templates import MEMBER, PROGRAMS
+from etcdpy.cli.init.templates import MEMBER, PROGRAMS, find_backup_directory
 from etcdpy.server.backup.opening import parse_backup_url
 from etcdpy.server.settings.backup_url import find_doubt
 
@@ -53,6 +53,11 @@ def _run(invocation: Invocation) -> int:
     paragraphs = [
         _describe(folder, plan, changes, is_new=not old.has_secrets),
         *changes.notes,
+        *(
+            f"Warning: {one} is not one of {', '.join(plan.machines)}, so it was not removed."
+            for one in parse_addresses(values["remove"])
+            if one not in old.machines
+        ),
         *_list_warnings(old, plan, changes, variables.parse(shared.text)),
         *(["The existing certificates stay as they are. To replace them, add --renew."] * is_late),
         *_list_steps(folder, plan, changes.machines or plan.machines, is_new=not old.has_secrets),
@@ -166,7 +171,8 @@ def _list_warnings(
         )
     if not shared.get("ETCD_BACKUP_URL", plan.backup_url) and (is_adopted or not old.has_secrets):
         yield "The settings have no continuous backup. To add one, repeat this with --backup-url."
-    if not plan.is_trial and _NO_BACKUP_PLACE.match(url := shared.get("ETCD_BACKUP_URL", "")):
+    url = find_backup_directory(shared.get("ETCD_BACKUP_URL", ""))
+    if url and not plan.is_trial and (not os.path.isabs(url) or _NO_BACKUP_PLACE.match(url)):
         yield f"Warning: {url} is no place for a backup. Use a file system that all machines mount."
     if plan.backup_url.lower().startswith("s3:") and plan.backup_url != old.backup_url:
         yield (

@@ -57,8 +57,8 @@ def read_text(path: Path) -> str:
     return path.read_text("utf-8-sig", "surrogateescape")
 
 
-def update_file(path: Path, text: str, history: Path, mode: int = PRIVATE) -> list[str]:
-    """Write generated text, except where the file was edited. Return a line for each exception.
+def preview_file(path: Path, text: str, history: Path) -> tuple[str, list[str]]:
+    """Return generated text with the file's edits, and a line for each edit that stays.
 
     A file of variables is merged line by line. `history` holds the folder `GENERATED`.
     Raises: OSError.
@@ -73,8 +73,15 @@ def update_file(path: Path, text: str, history: Path, mode: int = PRIVATE) -> li
         kept = [f"{path} keeps its own {', '.join(names)}."] if names else []
     else:
         result, kept = current, [f"{path} keeps its own content."]
-    if result != current or not path.exists():
+    return result, kept
+
+
+def update_file(path: Path, text: str, history: Path, mode: int = PRIVATE) -> list[str]:
+    """Write the text of `preview_file`, and return its lines about edits. Raises: OSError."""
+    result, kept = preview_file(path, text, history)
+    if not path.exists() or result != read_text(path):
         write_file(path, result.encode(errors="surrogateescape"), mode)
+    last_path = history / GENERATED / path.name
     last_path.parent.mkdir(0o700, exist_ok=True)
     write_file(last_path, text.encode(errors="surrogateescape"))
     return kept

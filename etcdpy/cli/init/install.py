@@ -3,7 +3,8 @@
 import os
 import pwd
 import shutil
-from collections.abc import Iterator
+import subprocess
+from collections.abc import Iterable, Iterator
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Final
@@ -20,6 +21,7 @@ from etcdpy.cli.init.files import (
     PUBLIC,
     explaining_os_errors,
     keep_previous,
+    preview_file,
     read_text,
     update_file,
     write_file,
@@ -27,7 +29,7 @@ from etcdpy.cli.init.files import (
 from etcdpy.cli.init.machine_folder import read_settings
 from etcdpy.cli.init.service import CREDENTIALS, DATA, PREPARED, PROFILE, SETTINGS, UNIT
 from etcdpy.cli.init.shared_settings import SHARED
-from etcdpy.cli.init.templates import SECRETS, STATE
+from etcdpy.cli.init.templates import SECRETS, STATE, find_backup_directory
 from etcdpy.store.directory.datadir import lock_directory
 from etcdpy.store.disk.files import OsFiles
 
@@ -40,6 +42,11 @@ _ADMIN_FILES: Final = ("root-key.pem", "root.pem")
 _JOIN_SETTINGS: Final = ("ETCD_JOIN", "ETCD_CLUSTER_SIZE")
 #: Holds systemd's ID of the process that runs with outdated settings.
 _OUTDATED: Final = Path(SECRETS, GENERATED, "outdated")
+#: Exists until the first installation has started the member, so that the next run can finish it.
+_UNSTARTED: Final = Path(SECRETS, GENERATED, "unstarted")
+_NO_CHANGE: Final = (
+    f"No file has changed. If you have edited {SHARED}, run etcdpy init, and copy the folder again."
+)
 
 
 def _run(invocation: Invocation) -> int:
@@ -51,7 +58,7 @@ def _run(invocation: Invocation) -> int:
             f" use: etcdpy run {folder}"
         )
         install_checks.check(folder, settings, has_data=data is not None)
-        backup_url = settings.get("ETCD_BACKUP_URL", "")
+        backup_url = find_backup_directory(settings.get("ETCD_BACKUP_URL", ""))
         # A new, local directory would look like a backup, but not be shared.
         if backup_url.startswith("/") and not os.path.isdir(backup_url):
             raise ConfigError(
@@ -59,29 +66,37 @@ def _run(invocation: Invocation) -> int:
             )
         if data is not None:
             _lock_data(Path(data), stack)
-        is_first, state = not SETTINGS.exists(), service.read_state()
-
-        if names := ", ".join(install_checks.list_lost_names(folder)):
-            print(f"Warning: the new certificate lacks {names}. If clients use that, add --name.")
-        user = _find_or_add_user()
-        _prepare_backup(backup_url, user)
-        if data is not None:
-            _bring_data(Path(data), user)
-        stack.close()
-        before = _read_start_settings()
-        notes = [*_install_credentials(folder, user), *_install_settings(folder)]
-        if _read_start_settings() != before and not is_first:
-            write_file(_OUTDATED, state["InvocationID"].encode())
-        print(
-            *map(printable, notes), f"Installed {folder}. The settings are in {SETTINGS}.", sep="\n"
-        )
+        state = service.read_state()
+        is_running = bool(state["InvocationID"]) and not service.is_stopped(state)
+        is_first = (not SETTINGS.exists() or _UNSTARTED.exists()) and not is_running
         # At a boot, it would take the ports of the etcd that it is to replace.
         is_held = invocation.values["no-start"] or (
             not is_first and state["UnitFileState"] == "disabled"
         )
+        old, new = map(variables.parse, _preview(folder, SETTINGS))
+        for warning in install_checks.check_settings(folder, old, new, is_held=is_held):
+            print(printable(f"Warning: {warning}"))
+
+        user = _find_or_add_user()
+        _warn_of_unreadable(install_checks.list_other_files(folder, new).values(), user)
+        _prepare_backup(backup_url, user)
+        if data is not None:
+            _bring_data(Path(data), user)
+        stack.close()
+        notes = [*_install_credentials(folder, user)]
+        # Before the settings, because after an interruption those look as if nothing were due.
+        if must_start := is_first and not is_held:
+            write_file(_UNSTARTED, b"")
+        elif not is_first and _needs_restart(folder):
+            write_file(_OUTDATED, state["InvocationID"].encode())
+        notes += _install_settings(folder)
+        print(*map(printable, notes or [_NO_CHANGE]), sep="\n")
+        print(f"Installed {folder}. The settings are in {SETTINGS}.")
         _register(is_prepared=is_held and (is_first or service.is_stopped(state)))
-        _check_files(is_held=is_held)
-        print(_start() if is_first and not is_held else _describe(has_changed=bool(notes)))
+        if must_start:
+            service.systemctl("start", "--no-block", "etcdpy")
+        _UNSTARTED.unlink(missing_ok=True)
+        print(_await_start() if must_start else _describe(has_changed=bool(notes)))
     return 0
 
 
@@ -100,6 +115,17 @@ def _find_or_add_user() -> pwd.struct_passwd:
     except KeyError:
         service.call("useradd", "-U", "-M", "-u", str(USER_ID), "-s", "/usr/sbin/nologin", _USER)
         return pwd.getpwnam(_USER)
+
+
+def _warn_of_unreadable(paths: Iterable[str], user: pwd.struct_passwd) -> None:
+    """This is no error, because an edited unit may give the member further groups."""
+    groups = os.getgrouplist(_USER, user.pw_gid)
+    for path in filter(os.path.exists, paths):
+        command = ["test", "-r", path]
+        if subprocess.call(command, user=user.pw_uid, group=user.pw_gid, extra_groups=groups):
+            print(
+                printable(f"Warning: the user {_USER} cannot read {path}, and needs it to start.")
+            )
 
 
 def _prepare_backup(url: str, user: pwd.struct_passwd) -> None:
@@ -164,17 +190,20 @@ def _install_settings(folder: Path) -> Iterator[str]:
     if not SETTINGS.exists():
         PROFILE.unlink(missing_ok=True)  # it would log in to a former member's cluster
     for path, mode in ((UNIT, PUBLIC), (PROFILE, PUBLIC), (SETTINGS, PRIVATE)):
-        old, text = read_text(path) if path.exists() else None, read_text(folder / path.name)
-        yield from update_file(path, text, Path(SECRETS), mode)
-        if old is None:
-            yield f"Wrote {path}."
-        elif path == SETTINGS and (names := variables.compare(old, read_text(path))):
+        old, new = _preview(folder, path)
+        lines = []
+        if not path.exists():
+            lines.append(f"Wrote {path}.")
+        elif path == SETTINGS and (names := variables.compare(old, new)):
             kept = keep_previous(Path(SECRETS), path.name, old.encode(errors="surrogateescape"))
-            yield f"Changed {', '.join(names)} in {path}. The old one is in {kept}."
-            if "ETCD_BACKUP_URL" in {*names} - variables.parse(read_text(path)).keys():
-                yield "Warning: the backup is now turned off. To keep it, give init --backup-url."
-        elif old != read_text(path):
-            yield f"Changed {path}."
+            lines.append(f"Changed {', '.join(names)} in {path}. The old one is in {kept}.")
+            if "ETCD_BACKUP_URL" in {*names} - variables.parse(new).keys():
+                lines.append(
+                    "Warning: the backup is now turned off. To keep it, give init --backup-url."
+                )
+        elif old != new:
+            lines.append(f"Changed {path}.")
+        yield from update_file(path, read_text(folder / path.name), Path(SECRETS), mode) + lines
     if names := variables.compare(read_text(SETTINGS), read_text(folder / SETTINGS.name)):
         yield (
             f"A new or rebuilt machine would differ in {', '.join(names)}. To give it the same,"
@@ -182,11 +211,17 @@ def _install_settings(folder: Path) -> Iterator[str]:
         )
 
 
-def _read_start_settings() -> tuple[dict[str, str], str]:
-    """Return what a member reads only when it starts."""
-    settings, unit = (read_text(path) if path.exists() else "" for path in (SETTINGS, UNIT))
-    values = variables.parse(settings)
-    return {name: values[name] for name in values if name not in _JOIN_SETTINGS}, unit
+def _preview(folder: Path, path: Path) -> tuple[str, str]:
+    """Return the text of an installed file, and the text that it is going to have."""
+    new, _ = preview_file(path, read_text(folder / path.name), Path(SECRETS))
+    return read_text(path) if path.exists() else "", new
+
+
+def _needs_restart(folder: Path) -> bool:
+    """Return whether the folder changes what a member reads only when it starts."""
+    old_unit, new_unit = _preview(folder, UNIT)
+    names = variables.compare(*_preview(folder, SETTINGS))
+    return old_unit != new_unit or any(name not in _JOIN_SETTINGS for name in names)
 
 
 def _register(*, is_prepared: bool) -> None:
@@ -198,23 +233,7 @@ def _register(*, is_prepared: bool) -> None:
     service.systemctl("disable" if is_prepared else "enable", "--quiet", "etcdpy")
 
 
-def _check_files(*, is_held: bool) -> None:
-    """A member that is only prepared may get its files later."""
-    for name, value in variables.parse(read_text(SETTINGS)).items():
-        if (
-            name.startswith("ETCD_")
-            and name.endswith("_FILE")
-            and value
-            and not os.path.exists(value)
-        ):
-            problem = f"{value} is missing, and the member needs it to start, as {name}"
-            if not is_held:
-                raise ConfigError(f"{problem}; correct that, and install again")
-            print(printable(f"Warning: {problem}."))
-
-
-def _start() -> str:
-    service.systemctl("start", "--no-block", "etcdpy")
+def _await_start() -> str:
     service.wait_for_life()
     return "The member has started. If it waits for others, systemctl status etcdpy says so."
 

@@ -1,9 +1,10 @@
 """What `etcdpy install` checks before it writes, so that it never replaces what works."""
 
 import json
+import os
 import socket
 import ssl
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from datetime import UTC, datetime
 from itertools import product
@@ -21,7 +22,7 @@ from etcdpy.cli.init.addresses import CLIENT_PORT, METRICS_PORT, PEER_PORT, url_
 from etcdpy.cli.init.authority import list_served_hosts, read_certificates, read_key
 from etcdpy.cli.init.files import read_text
 from etcdpy.cli.init.service import CREDENTIALS, DATA, SETTINGS
-from etcdpy.cli.init.shared_settings import SHARED
+from etcdpy.cli.init.shared_settings import ACCESS, SHARED, validate
 from etcdpy.cli.init.templates import PROGRAMS
 from etcdpy.server.credentials.secret_files import read_root_password
 
@@ -42,17 +43,68 @@ def check(folder: Path, settings: Mapping[str, str], *, has_data: bool) -> None:
     for name in (*_REQUIRED, "member-key.pem"):
         if not (folder / name).is_file():
             raise ConfigError(f"{folder / name} is missing; copy the machine's whole folder again")
+        if name != "etcdpy.sh" and not (folder / name).stat().st_size:  # the member needs no login
+            raise ConfigError(f"{folder / name} is empty; copy the machine's whole folder again")
     _check_cluster(folder)
     _check_member(folder, settings, has_data=has_data)
     for url in settings.get("ETCD_LISTEN_PEER_URLS", "").split(","):
         _check_address(urlsplit(url).hostname or "", folder)
     _check_certificate(folder)
+    _check_certified_host(folder, settings)
     _check_password(folder)
+
+
+def check_settings(
+    folder: Path, old: Mapping[str, str], new: Mapping[str, str], *, is_held: bool
+) -> Iterator[str]:
+    """Yield warnings about the settings that the member would get, with the machine's own edits.
+
+    Raises: ConfigError if it would not start. One that `is_held` may get its files later.
+    """
+    if new != old:
+        validate(new, f"{folder / SETTINGS.name} or {SETTINGS}")
+    for name, path in list_other_files(folder, new).items():
+        if not os.path.exists(path):
+            problem = f"{path} is missing, and the member needs it to start, as {name}"
+            if not is_held:
+                raise ConfigError(f"{problem}; correct that, and install again")
+            yield f"{problem}."
+    if names := ", ".join(name for name in ACCESS if old.get(name) and not new.get(name)):
+        yield f"the settings no longer have {names}. That changes who may connect."
+    source, target = (Path(one.get("ETCD_DATA_DIR") or DATA) for one in (old, new))
+    if (source / "member").exists() and not (target / "member").exists():
+        yield f"the data is in {source}. Unless you move it to {target}, the member starts empty."
+    if names := ", ".join(_list_lost_names(folder)):
+        yield f"the new certificate lacks {names}. If clients use that, add --name."
+
+
+def list_other_files(folder: Path, settings: Mapping[str, str]) -> dict[str, str]:
+    """Return the variables that name a file which neither the folder nor systemd provides."""
+    provided = [str(path) for name, path in CREDENTIALS.items() if (folder / name).exists()]
+    return {
+        name: path
+        for name, path in settings.items()
+        if name.startswith("ETCD_") and name.endswith("_FILE")
+        if path and path not in provided and not path.startswith("/run/credentials/")
+    }
+
+
+def _is_intact(name: str) -> bool:
+    """An installed credential that is damaged must not prevent its own replacement."""
+    path = CREDENTIALS[name]
+    try:
+        if name == "root-password":
+            read_root_password(str(path))
+        elif name.endswith(".pem"):
+            read_certificates(path)
+    except (ConfigError, FileNotFoundError):
+        return False
+    return path.exists()
 
 
 def _differs(folder: Path, name: str) -> bool:
     old, new = CREDENTIALS[name], folder / name
-    return old.exists() and new.exists() and old.read_bytes() != new.read_bytes()
+    return _is_intact(name) and new.exists() and old.read_bytes() != new.read_bytes()
 
 
 def _check_cluster(folder: Path) -> None:
@@ -119,7 +171,7 @@ def _check_certificate(folder: Path) -> None:
             " --renew, and copy the machine's folder again"
         )
     old, old_ca = CREDENTIALS["member.pem"], CREDENTIALS["ca.pem"]
-    if not (old.exists() and old_ca.exists() and _is_trusted(old, old_ca)):
+    if not (_is_intact("member.pem") and _is_intact("ca.pem") and _is_trusted(old, old_ca)):
         return
     if not _is_trusted(path, folder / "ca.pem"):
         raise ConfigError(
@@ -133,6 +185,19 @@ def _check_certificate(folder: Path) -> None:
         )
 
 
+def _check_certified_host(folder: Path, settings: Mapping[str, str]) -> None:
+    path = folder / "member.pem"
+    hosts = list_served_hosts(read_certificates(path)[0])
+    if urlsplit(settings.get(_PEER_URL, "")).hostname in hosts:
+        return
+    for host in hosts:
+        if url_of(host, PEER_PORT) in settings.get("ETCD_JOIN", "").split(","):
+            raise ConfigError(
+                f"{path} is the certificate of {host}; delete it and its key in the cluster's"
+                " folder, run etcdpy init, and copy the machine's folder again"
+            )
+
+
 def _is_trusted(path: Path, ca_path: Path) -> bool:
     for certificate, ca in product(read_certificates(path), read_certificates(ca_path)):
         with suppress(ValueError, TypeError, InvalidSignature):
@@ -141,7 +206,7 @@ def _is_trusted(path: Path, ca_path: Path) -> bool:
     return False
 
 
-def list_lost_names(folder: Path) -> list[str]:
+def _list_lost_names(folder: Path) -> list[str]:
     """Return the hosts of the installed certificate that the folder's lacks."""
     if not _differs(folder, "member.pem"):
         return []

@@ -29,7 +29,7 @@ _FLAGS: Final = {flag_to_env(flag): flag for flag in sources.VALUE_TYPES}
 #: These name one machine.
 _IDENTITY: Final = re.compile(r"ETCD_(NAME|(INITIAL_)?ADVERTISE_\w+_URLS)")
 #: These decide who may use a member. One member with a root password enables it for all.
-_ACCESS: Final = (
+ACCESS: Final = (
     "ETCD_ROOT_PASSWORD_FILE",
     "ETCD_CLIENT_CERT_AUTH",
     "ETCD_TRUSTED_CA_FILE",
@@ -38,6 +38,8 @@ _ACCESS: Final = (
     "ETCD_AUTH_TOKEN",
     "ETCD_ENABLE_V2",
 )
+#: These follow from the machines or from another setting.
+_DERIVED: Final = ("ETCD_JOIN", "ETCD_CLUSTER_SIZE", "ETCD_BACKUP_KEY_FILE")
 
 
 class Shared(NamedTuple):
@@ -81,7 +83,15 @@ def prepare(folder: Path, plan: Plan, old: Plan, flags: Mapping[str, str]) -> Sh
             result = variables.merge(*machines[address], result)[0]
         results[address] = variables.parse(result)
     for address in plan.machines:
-        _validate(results[address], f"{path} or {folder / address}/etcdpy.env")
+        validate(results[address], f"{path} or {folder / address}/etcdpy.env")
+    if lost := _find_lost_lines(machines, old, shared):
+        problem = f"{path} no longer sets {', '.join(lost)}"
+        if {*lost} & {*ACCESS} and {*plan.machines} - {*old.machines}:
+            raise ConfigError(
+                f"{problem}, so a new machine would get other access rules than the running ones."
+                " Put that back, or first run this without a new address and install the folders"
+            )
+        notes.append(f"Warning: {problem}, so the machines return to the default.")
     if disputed := _find_disputes({one: results[one] for one in machines}, shared):
         choice = f"write the right value of each into {path}, or an empty one to leave it out"
         problem = f"machines disagree about who may connect: {'; '.join(disputed)}"
@@ -160,18 +170,29 @@ def _find_common_edits(
     }
 
 
+def _find_lost_lines(
+    machines: Mapping[str, _Machine], plan: Plan, shared: Mapping[str, str]
+) -> list[str]:
+    """Return the variables that the shared file set in the last run, and now lacks."""
+    names: set[str] = set()
+    for address in machines.keys() & plan.machines:
+        new = templates.render_settings(plan, address, shared)
+        names.update(variables.compare(machines[address].last, new))
+    return sorted(names - {*shared, *_DERIVED})
+
+
 def _find_disputes(
     settings: Mapping[str, Mapping[str, str]], shared: Mapping[str, str]
 ) -> list[str]:
     disputes = []
-    for name in _ACCESS:
+    for name in ACCESS:
         values = {address: own.get(name) or "unset" for address, own in settings.items()}
         if name not in shared and len({*values.values()}) > 1:
             disputes.append(f"{name} is " + ", ".join(f"{v} on {k}" for k, v in values.items()))
     return disputes
 
 
-def _validate(settings: Mapping[str, str], place: str) -> None:
+def validate(settings: Mapping[str, str], place: str) -> None:
     """Apply the member's own rules. They read no files. Raises: ConfigError."""
     if settings.get("ETCD_CONFIG_FILE"):
         return
@@ -181,5 +202,6 @@ def _validate(settings: Mapping[str, str], place: str) -> None:
         sources.read_environment(line, known, logs_used=False)
         values: dict[str, Any] = sources.values_of_command_line(line)
         Config(**values)
+        templates.find_backup_directory(settings.get("ETCD_BACKUP_URL", ""))
     except ConfigError as error:
         raise ConfigError(f"a member would not start: {error}; correct {place}") from None

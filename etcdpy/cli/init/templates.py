@@ -11,6 +11,7 @@ from etcdpy.base.go.addresses import is_ip
 from etcdpy.cli.init import variables
 from etcdpy.cli.init.addresses import CLIENT_PORT, METRICS_PORT, PEER_PORT, is_loopback, url_of
 from etcdpy.cli.init.plan import Plan
+from etcdpy.server.backup.opening import parse_backup_url
 
 #: Where `etcdpy install` puts a machine's files. The runbooks name these paths.
 PROGRAMS: Final = "/opt/etcdpy/bin"
@@ -79,12 +80,19 @@ def render_settings(plan: Plan, address: str, shared: Mapping[str, str]) -> str:
     return "\n".join([*lines, ""])
 
 
+def find_backup_directory(url: str) -> str:
+    """Return the directory that a backup's URL names, or "". Raises: ConfigError."""
+    bucket, path = parse_backup_url(url) if url else ("", "")
+    return "" if bucket else path
+
+
 def render_unit(backup_url: str) -> str:
     """Return the systemd unit, whose sandbox lets the member write to the backup's directory."""
     unit = files(__package__).joinpath("etcdpy.service").read_text()
-    if not backup_url.startswith("/"):
+    directory = find_backup_directory(backup_url)
+    if not directory.startswith("/"):
         return unit
-    path = f"-{backup_url}".replace("%", "%%")
+    path = f"-{directory}".replace("%", "%%")
     word = path if path == shlex.quote(path) else _quote(path)
     return re.sub("(?m)(?<=^ReadWritePaths=).*", lambda _: word, unit)
 

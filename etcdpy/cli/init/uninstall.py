@@ -1,5 +1,6 @@
 """`etcdpy uninstall`: removes a retired machine's service and secrets."""
 
+import re
 import shutil
 from collections.abc import Iterator, Mapping
 from pathlib import Path
@@ -11,15 +12,24 @@ from etcdpy.base.progress import printable
 from etcdpy.cli.common.command import Command, Invocation
 from etcdpy.cli.common.flags import Flag
 from etcdpy.cli.init import service, variables
-from etcdpy.cli.init.files import GENERATED, PREVIOUS, explaining_os_errors, read_text
+from etcdpy.cli.init.files import GENERATED, PREVIOUS, explaining_os_errors, read_text, write_file
 from etcdpy.cli.init.plan import PLAN
-from etcdpy.cli.init.service import CREDENTIALS, DATA, DROP_IN, FOLDERS, PROFILE, SETTINGS, UNIT
+from etcdpy.cli.init.service import CREDENTIALS, DROP_IN, FOLDERS, PROFILE, SETTINGS, UNIT
 from etcdpy.cli.init.templates import SECRETS, STATE
+from etcdpy.store.directory import layout
 from etcdpy.store.directory.datadir import lock_directory
 from etcdpy.store.disk.files import OsFiles
 
 #: What `etcdpy init` writes into a machine's folder. The token is last: it identifies a copy.
 _FOLDER_FILES: Final = (GENERATED, SETTINGS.name, UNIT.name, PROFILE.name, *reversed(CREDENTIALS))
+#: The variables that may move the data, and the file that keeps them once the settings are gone.
+_PLACE_NAMES: Final = ("ETCD_DATA_DIR", "ETCD_WAL_DIR", "ETCD_CONFIG_FILE")
+_PLACES: Final = Path(STATE, "uninstalled.env")
+#: The data directory, the copies that the runbooks move aside, and an unfinished one of --data.
+_DATA_NAME: Final = re.compile(r"data(\.\d+|\.tmp)?")
+_AUDIT_LOG_NAME: Final = re.compile(r"audit(-[\d-]+T[\d.-]+)?\.log(\.gz)?")
+#: What a member keeps in its data directory. Anything else there may be a backup.
+_DATA_FILES: Final = (layout.MEMBER_NAME, layout.VOLUME_NAME, layout.FORMAT_NAME, layout.LOCK_NAME)
 
 
 def _run(invocation: Invocation) -> int:
@@ -30,9 +40,15 @@ def _run(invocation: Invocation) -> int:
             f" {MANUAL}/guides/members.md#retire-a-machine says, or run: systemctl stop etcdpy"
         )
     with explaining_os_errors():
-        settings = variables.parse(read_text(SETTINGS)) if SETTINGS.exists() else {}
+        is_installed = any(path.exists() for path in (UNIT, SETTINGS, CREDENTIALS["token"]))
+        settings = _read_variables(_PLACES) | _read_variables(SETTINGS)
+        places = {name: settings[name] for name in _PLACE_NAMES if settings.get(name)}
         if invocation.values["delete-data"]:
-            _delete_data(settings)
+            _delete_data(places)
+        elif places:
+            Path(STATE).mkdir(0o700, exist_ok=True)
+            text = variables.assign("# For a later etcdpy uninstall --delete-data.", places)
+            write_file(_PLACES, text.encode(errors="surrogateescape"))
         if UNIT.exists():
             service.systemctl("disable", "--quiet", "etcdpy")
         for folder in _find_copies(settings):
@@ -41,41 +57,77 @@ def _run(invocation: Invocation) -> int:
         _remove(UNIT, PROFILE)
         service.systemctl("daemon-reload")
         own = [name for name, path in CREDENTIALS.items() if path.parent == Path(SECRETS)]
-        _remove(SETTINGS)
+        # An interrupted installation may have left a secret in a temporary file.
+        _remove(*(Path(f"{path}.tmp") for path in (SETTINGS, *CREDENTIALS.values())), SETTINGS)
         _remove_from(Path(SECRETS), PREVIOUS, GENERATED, *own)
         _remove(CREDENTIALS["token"])
-        print("The service and its secrets are gone. The programs and the user etcdpy stay.")
-        if Path(STATE).is_dir() and any(Path(STATE).iterdir()):
-            print(f"{STATE} still has the data. To delete it: etcdpy uninstall --delete-data")
-        for name in _find_other_places(settings):
-            print(printable(f"{settings[name]} stays, which was {name}. Delete the data by hand."))
+        if is_installed:
+            print("The service and its secrets are gone. The programs and the user etcdpy stay.")
+        else:
+            print("The service is not installed on this machine.")
+        for line in _list_remains(places, has_data=not invocation.values["delete-data"]):
+            print(printable(line))
     return 0
 
 
-def _find_other_places(settings: Mapping[str, str]) -> list[str]:
-    """Return the variables that may put data outside the service's own directory."""
-    names = ("ETCD_DATA_DIR", "ETCD_WAL_DIR", "ETCD_CONFIG_FILE")
-    return [one for one in names if not Path(settings.get(one) or STATE).is_relative_to(STATE)]
+def _read_variables(path: Path) -> dict[str, str]:
+    return variables.parse(read_text(path)) if path.exists() else {}
 
 
-def _delete_data(settings: Mapping[str, str]) -> None:
-    for name in _find_other_places(settings):
+def _list_remains(places: Mapping[str, str], *, has_data: bool) -> Iterator[str]:
+    for path in sorted(SETTINGS.parent.glob("etcdpy.*")):
+        yield f"Kept {path}, which etcdpy install did not write. It may hold secrets."
+    names = sorted(path.name for path in Path(STATE).glob("*") if path != _PLACES)
+    if names and has_data:
+        yield f"{STATE} still has the data. To delete it: etcdpy uninstall --delete-data"
+    elif names:
+        yield f"Kept {STATE}, because it also holds {', '.join(names)}."
+    for name in _find_other_places(places):
+        yield f"{places[name]} stays, which was {name}. Delete the data by hand."
+
+
+def _find_other_places(places: Mapping[str, str]) -> Iterator[str]:
+    """Yield the variables that may lead to data which this command does not delete."""
+    for name, value in places.items():
+        path = Path(value)
+        is_own = name == "ETCD_DATA_DIR" and _is_in_state(path)
+        if not is_own and (path.is_file() or {*path.glob("*")} - {path / "lost+found"}):
+            yield name
+
+
+def _is_in_state(path: Path) -> bool:
+    return path.resolve().is_relative_to(Path(STATE).resolve())
+
+
+def _delete_data(places: Mapping[str, str]) -> None:
+    """Delete only what a member has written. Raises: ConfigError if that would be a part of it."""
+    for name in _find_other_places(places):
         raise ConfigError(
-            f"{SETTINGS} sets {name}, so the data may be outside {STATE}. Delete it by hand, and"
-            " run this without --delete-data"
+            f"{name} is {places[name]}, so nothing was deleted. Delete that and its data by hand,"
+            " or run this without --delete-data"
         )
-    backup = settings.get("ETCD_BACKUP_URL", "").removeprefix("file://")
-    for path in Path(STATE).rglob("*"):
-        if path.is_symlink() or path.is_mount() or (backup and path == Path(backup)):
-            raise ConfigError(
-                f"{path} is a link, a mount point or the backup, so nothing was deleted. Delete the"
-                " data by hand, and run this without --delete-data"
-            )
-    if (DATA / "member").is_dir():
-        files = OsFiles()
-        files.close(lock_directory(files, str(DATA)))  # fails if a member was started by hand
-    if Path(STATE).is_dir():
-        _remove(*Path(STATE).iterdir())  # the directory itself may be a mount point
+    entries = sorted(Path(STATE).glob("*"))
+    folders = [path for path in entries if _DATA_NAME.fullmatch(path.name)]
+    if "ETCD_DATA_DIR" in places and _is_in_state(own := Path(places["ETCD_DATA_DIR"])):
+        folders.append(own)
+    for folder in filter(Path.is_dir, folders):
+        member = folder / layout.MEMBER_NAME
+        for path in (folder, member, *member.rglob("*")):
+            if path != Path(STATE) and (path.is_symlink() or path.is_mount()):
+                raise ConfigError(
+                    f"{path} is a link or a mount point, so nothing was deleted. Delete the data"
+                    " by hand, and run this without --delete-data"
+                )
+        if (folder / layout.LOCK_NAME).exists():
+            files = OsFiles()
+            files.close(lock_directory(files, str(folder)))  # fails if a member was started by hand
+    for folder in dict.fromkeys(folders):
+        if folder == Path(STATE):  # it stays, since it may be a mount point
+            _remove(*(folder / name for name in _DATA_FILES))
+        else:
+            _remove_from(folder, *_DATA_FILES)
+    logs = [one for one in entries if _AUDIT_LOG_NAME.fullmatch(one.name) and not one.is_symlink()]
+    _remove(*logs, _PLACES)
 
 
 def _find_copies(settings: Mapping[str, str]) -> Iterator[Path]:

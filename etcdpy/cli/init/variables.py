@@ -22,13 +22,12 @@ def render_for_display(name: str, value: str) -> str:
     return f"{name}={value if name.endswith('_FILE') else show_unknown(name, value)}"
 
 
-def assign(text: str, values: Mapping[str, str]) -> str:
-    """Return the text with these values, each in its line or in a new one at the end."""
+def assign(text: str, values: Mapping[str, str | None]) -> str:
+    """Return the text with these values, each in its line or in a new one. None removes a value."""
     old = parse(text)
-    text = _LINE.sub(
-        lambda line: render(line[1], values[line[1]]) if line[1] in values else line[0], text
-    )
-    added = [render(name, value) for name, value in values.items() if name not in old]
+    lines = {name: "" if value is None else render(name, value) for name, value in values.items()}
+    text = _LINE.sub(lambda line: lines.get(line[1], line[0]), text)
+    added = [line for name, line in lines.items() if name not in old]
     return "\n".join([text.removesuffix("\n"), *added, ""]) if added else text
 
 
@@ -60,14 +59,6 @@ def merge(last: str, current: str, new: str) -> tuple[str, list[str]]:
         for name in last_values | new_values
         if values.get(name) == last_values.get(name) != new_values.get(name)
     ]
-
-    def replace(line: re.Match[str]) -> str:
-        if (name := line[1]) not in changed:
-            return line[0]
-        return render(name, new_values[name]) if name in new_values else ""
-
-    text = _LINE.sub(replace, current)
-    if added := [render(name, new_values[name]) for name in changed if name not in values]:
-        text = "\n".join([text.removesuffix("\n"), *added, ""])
+    text = assign(current, {name: new_values.get(name) for name in changed})
     merged = parse(text)
     return text, [name for name, value in new_values.items() if merged.get(name) != value]

@@ -349,3 +349,9 @@ def test_the_login_file_of_curl_sends_no_password_without_tls(folder, scheme):
                     with server.accept()[0] as connection:
                         assert connection.recv(1) == b"\x16"  # a TLS handshake
     assert curl.returncode == (1 if scheme else 35)
+
+
+def test_removing_an_unknown_machine_gets_a_warning(folder):
+    init(folder, *MACHINES)
+    assert "Warning: 10.0.1.21 is not one of" in init(folder, "--remove", "10.0.1.21")
+    assert "Warning" not in init(folder, "--remove", MACHINES[2])

@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import shlex
 import shutil
 import subprocess
 import sys
@@ -378,5 +379,121 @@ def test_uninstall_deletes_neither_a_backup_nor_half_of_the_data(machine):
     assert "/data is a link" in machine.uninstall("--delete-data", code=1)
     (state / "data").unlink()
     machine.settings.write_text("ETCD_BACKUP_URL=/var/lib/etcdpy/backup\n")
-    assert "/backup is a link" in machine.uninstall("--delete-data", code=1)
+    assert "also holds backup." in machine.uninstall("--delete-data")
     assert (state / "backup").exists()
+
+
+def append(path, line):
+    Path(path).write_text(f"{Path(path).read_text()}{line}\n")
+
+
+def test_a_later_uninstall_deletes_only_the_members_files_and_names_the_others(machine):
+    machine.install("prod/db1")
+    machine.set_service("inactive", "success")
+    state = machine.root / "var/lib/etcdpy"
+    append(machine.settings, "ETCD_BACKUP_URL=/var/lib/etcdpy/backup")
+    append(machine.settings, "ETCD_DATA_DIR=/var/lib/etcdpy/own")
+    with etcdpy.Server(data_dir="laptop"):
+        pass
+    for name in ("own", "data", "data.1798761600", "backup", "data/saved"):
+        shutil.copytree("laptop", state / name)
+    kept = {name for name in files_in(state) if name.startswith(("backup/", "data/saved/"))}
+    for name in ("audit.log", "audit-2027-01-01T00-00-00.000.log.gz"):
+        (state / name).touch()
+    machine.uninstall()
+    output = machine.uninstall("--delete-data")
+    assert files_in(state).keys() == kept
+    assert "Kept /var/lib/etcdpy/data, because it also holds saved." in output
+    assert "Kept /var/lib/etcdpy, because it also holds backup, data." in output
+
+
+def test_a_later_uninstall_still_names_the_data_elsewhere(machine):
+    machine.install("prod/db1")
+    machine.set_service("inactive", "success")
+    append(machine.settings, "ETCD_DATA_DIR=/opt/data")
+    (machine.root / "opt/data/member").mkdir(parents=True)
+    assert "/opt/data stays" in machine.uninstall()
+    assert "/opt/data" in machine.uninstall("--delete-data", code=1)
+    (machine.root / "opt/data/member").rmdir()
+    machine.uninstall("--delete-data")
+    assert not files_in(machine.root / "var/lib/etcdpy")
+
+
+def test_uninstall_reports_the_wrong_machine_and_a_copy_of_the_settings(machine):
+    machine.set_service("inactive", "success")
+    assert "is not installed on this machine" in machine.uninstall("--delete-data")
+    machine.install("prod/db1", "--no-start")
+    for name in ("etcdpy.env.bak", "etcdpy.token.tmp", "etcdpy/backup.key.tmp"):
+        (machine.root / "etc" / name).touch()
+    assert "Kept /etc/etcdpy.env.bak" in machine.uninstall()
+    assert [name for name in machine.files if "etcdpy" in name] == ["etcdpy.env.bak"]
+
+
+@pytest.mark.parametrize(
+    "commands",
+    [
+        ["install old"],
+        ["install old --no-start"],
+        ["install old", "install prod/db1"],
+        [
+            "sh -c 'cp -rT old copy'",
+            "install copy --no-start",
+            "sh -ec 'cd /var/lib; mkdir -p etcdpy/data/member; touch etcdpy/data/member/a'",
+            "uninstall --delete-data",
+        ],
+    ],
+    ids=["first", "prepared", "update", "uninstall"],
+)
+def test_a_run_that_is_interrupted_at_any_change_is_completed_by_the_next(machine, commands):
+    shutil.copytree("prod/db1", "old")
+    init("prod", "--renew", "--client-cert-auth")
+    words = [json.dumps(shlex.split(one)) for one in commands]
+    code, output = machine.run(sys.executable, Path(__file__).with_name("interruptions.py"), *words)
+    assert code == 0, output
+    assert int(output) > 20
+
+
+@pytest.mark.parametrize(
+    ("mistake", "cause"),
+    [
+        ("echo ETCD_HEARTBEAT_INTERVAL=1s >>etcdpy.env", "a member would not start"),
+        ("echo ETCD_CERT_FILE=/etc/typo >>etcdpy.env", "/etc/typo is missing"),
+        ("echo ETCD_BACKUP_URL=file:///opt/typo >>etcdpy.env", "/opt/typo is missing"),
+        (": >etcdpy.service", "etcdpy.service is empty"),
+        ("cp ../db2/member*.pem .", "is the certificate of db2"),
+    ],
+    ids=["value", "file", "backup", "unit", "certificate"],
+)
+def test_a_mistake_in_a_machines_folder_changes_nothing(machine, mistake, cause):
+    init("prod", "db2")
+    machine.install("prod/db1")
+    before = machine.files
+    subprocess.run(["sh", "-ec", mistake], cwd="prod/db1", check=True)
+    assert cause in machine.install("prod/db1", code=1)
+    assert machine.files == before
+
+
+def test_a_change_that_may_be_a_mistake_gets_a_warning(machine):
+    shutil.copytree("prod/db1", "old")
+    init("prod", "--client-cert-auth")
+    assert not re.search("Warning|No file has changed", machine.install("prod/db1"))
+    (machine.root / "var/lib/etcdpy/data/member").mkdir(parents=True)
+    assert machine.install("prod/db1").startswith("No file has changed")
+    (machine.root / "etc/key.pem").touch(0o600)
+    append("old/etcdpy.env", "ETCD_KEY_FILE=/etc/key.pem\nETCD_DATA_DIR=/var/lib/etcdpy/new")
+    output = machine.install("old")
+    assert "no longer have ETCD_CLIENT_CERT_AUTH, ETCD_TRUSTED_CA_FILE." in output
+    assert "the user etcdpy cannot read /etc/key.pem" in output
+    assert "the data is in /var/lib/etcdpy/data" in output
+
+
+def test_installing_again_repairs_damaged_and_deleted_files(machine):
+    machine.install("prod/db1")
+    before = machine.files
+    for name in ("member.pem", "ca.pem", "root-password"):
+        (machine.root / "etc/etcdpy" / name).write_text("")
+    machine.install("prod/db1")
+    machine.settings.unlink()
+    machine.set_service("active", "success", InvocationID="a")
+    assert "systemctl restart etcdpy" in machine.install("prod/db1")
+    assert before.items() <= machine.files.items()

@@ -54,8 +54,9 @@ def test_a_shared_line_adds_replaces_or_removes_a_setting_on_every_machine():
     assert settings(MACHINES[0]) == before
 
 
-def test_a_shared_backup_is_encrypted_and_writable():
-    share("ETCD_BACKUP_URL=/srv/backup\n")
+@pytest.mark.parametrize("scheme", ["", "file://"])
+def test_a_shared_backup_is_encrypted_and_writable(scheme):
+    share(f"ETCD_BACKUP_URL={scheme}/srv/backup\n")
     init("prod")
     assert settings(MACHINES[0])["ETCD_BACKUP_KEY_FILE"] == "/etc/etcdpy/backup.key"
     assert "ReadWritePaths=-/srv/backup\n" in Path("prod/10.0.1.10/etcdpy.service").read_text()
@@ -69,6 +70,7 @@ def test_a_shared_backup_is_encrypted_and_writable():
         ("ETCD_ENABLE_V2=", "write ETCD_ENABLE_V2=false"),
         ("ETCD_TRUSTED_CA_FILE=/etc/etcdpy/ca.pem", "unless you add --client-cert-auth"),
         ("ETCD_BACKUP_URL=/var/lib/etcdpy/backup", "is no place for a backup"),
+        ("ETCD_BACKUP_URL=backups", "is no place for a backup"),
     ],
 )
 def test_a_line_that_may_not_do_what_it_seems_gets_a_note(line, note):
@@ -150,3 +152,14 @@ def test_peers_of_a_new_cluster_may_connect_from_any_address():
 def test_a_former_folder_keeps_its_settings_and_its_format():
     assert "No machine's folder in prod has changed" in init("prod")
     assert len(json.loads(Path("prod/cluster.json").read_text())) == 5
+
+
+def test_a_lost_line_is_reported_and_gives_no_new_machine_other_access():
+    share("ETCD_ROOT_PASSWORD_FILE=\nETCD_BACKUP_URL=/srv/backup\n")
+    assert "no longer" not in init("prod")
+    SHARED.write_text("ETCD_MAX_WALS=9\n")  # with > in place of >>
+    before = files_in(Path("prod"))
+    assert (try_init("prod", NEW)[0], files_in(Path("prod"))) == (1, before)
+    names = "ETCD_BACKUP_URL, ETCD_PEER_SKIP_CLIENT_SAN_VERIFICATION, ETCD_ROOT_PASSWORD_FILE"
+    assert f"no longer sets {names}," in init("prod")
+    assert "no longer" not in init("prod", NEW, "--client-cert-auth")
