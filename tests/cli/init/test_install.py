@@ -16,6 +16,7 @@ import time_machine
 import etcdpy
 from tests.cli.init.commands import ISOLATED, files_in, init, sourced
 from tests.harness.ports import free_port
+from tools.mutants import switch
 
 SOURCES = Path(etcdpy.__file__).parents[1]
 _MOUNTS = """
@@ -54,6 +55,8 @@ class Machine:
             "PYTHONPATH": str(SOURCES),
             "HOME": "home",
         }
+        if switch.VARIABLE in os.environ:  # or no mutant would reach the command
+            environment[switch.VARIABLE] = os.environ[switch.VARIABLE]
         command = ["unshare", "--mount", "sh", "-ec", _MOUNTS, self.root, *words]
         done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
         return done.returncode, done.stdout + done.stderr
