@@ -207,6 +207,10 @@ def test_the_data_of_a_stopped_member_is_copied_once(machine):
     for name in ("etcdpy.env", "etcdpy.token"):
         (machine.root / "etc" / name).unlink()
     assert "has the data of another member" in machine.install("prod/db1", code=1)
+    # The member needs the lock when it starts.
+    append(
+        machine.root / "systemctl", '[ "$1" != start ] || flock -n /var/lib/etcdpy/data/LOCK true'
+    )
     machine.install("prod/db1", "--data=/var/lib/etcdpy/data")
 
 
@@ -499,4 +503,5 @@ def test_installing_again_repairs_damaged_and_deleted_files(machine):
     machine.settings.unlink()
     machine.set_service("active", "success", InvocationID="a")
     assert "systemctl restart etcdpy" in machine.install("prod/db1")
+    assert (machine.root / "etc/etcdpy/previous").stat().st_mode % 512 == 0o700
     assert before.items() <= machine.files.items()
