@@ -335,6 +335,7 @@ def test_every_replaced_root_password_is_kept(folder):
         assert "does not change it in a cluster" in init(folder)
     kept = [path.read_text() for path in sorted((folder / "previous").iterdir())]
     assert kept == [first, "second\n"]
+    assert (folder / "previous").stat().st_mode % 512 == 0o700
 
 
 @pytest.mark.skipif(not shutil.which("curl"), reason="needs curl")

@@ -503,5 +503,4 @@ def test_installing_again_repairs_damaged_and_deleted_files(machine):
     machine.settings.unlink()
     machine.set_service("active", "success", InvocationID="a")
     assert "systemctl restart etcdpy" in machine.install("prod/db1")
-    assert (machine.root / "etc/etcdpy/previous").stat().st_mode % 512 == 0o700
     assert before.items() <= machine.files.items()
