@@ -13,6 +13,7 @@ from etcdpy.server.member.member import Member
 from etcdpy.server.monitoring.disk import MeasuredFiles
 from etcdpy.server.settings.config import Config
 from tests.budgets.counting import FreezableLoop, Work
+from tests.harness import raw_http
 from tests.harness.secure import Files
 
 #: The median of this many repetitions is reported, which leaves out occasional work such as
@@ -89,6 +90,22 @@ class Client:
         self._connection.receive(received)
 
 
+class V2Client:
+    """An HTTP/1 connection."""
+
+    def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        self._reader, self._writer = reader, writer
+
+    async def call(self, method: bytes, query: bytes, work: Work) -> None:
+        self._writer.write(raw_http.request(method, b"/v2/keys/small" + query, is_last=False))
+        with work.counting():
+            response = await self._reader.readuntil(
+                b"\r\n0\r\n\r\n" if b"wait" in query else b"}\n"
+            )
+            await work.wait_until_idle()
+        assert response.startswith(b"HTTP/1.1 20"), response
+
+
 async def count_operations(loop: FreezableLoop, directory: Path) -> dict[str, Work]:
     """Return the work of each operation. The member is left running, with its clocks stopped."""
     files = Files.make(directory / "tls")
@@ -96,6 +113,7 @@ async def count_operations(loop: FreezableLoop, directory: Path) -> dict[str, Wo
     context = files.context()
     context.set_alpn_protocols(["h2"])
     client = Client(*await asyncio.open_connection("127.0.0.1", port, ssl=context))
+    v2 = V2Client(*await asyncio.open_connection("127.0.0.1", port, ssl=files.context()))
     loop.freeze()
     await client.watch()
     put = rpc_pb2.PutRequest(key=b"/small", value=b"v" * 256)
@@ -110,6 +128,11 @@ async def count_operations(loop: FreezableLoop, directory: Path) -> dict[str, Wo
         "Txn": lambda work: client.update([node], work),
         "watched Txn": lambda work: client.update(pods[:1], work),
         f"{BATCH_SIZE} watched Txns": lambda work: client.update(pods, work),
+        "v2 PUT": lambda work: v2.call(b"PUT", b"?value=v", work),
+        "v2 GET": lambda work: v2.call(b"GET", b"", work),
+        "v2 sorted GET": lambda work: v2.call(b"GET", b"?sorted=true", work),
+        "v2 quorum GET": lambda work: v2.call(b"GET", b"?quorum=true", work),
+        "v2 long poll": lambda work: v2.call(b"GET", b"?wait=true&waitIndex=1", work),
     }
     found = {}
     for name, operation in operations.items():
