@@ -1,6 +1,7 @@
 """The HTTP server: it parses requests from sockets and writes responses. It knows nothing of etcd.
 
-The main object is `server.Server`. Members and proxies subclass it:
+The handler of `/v2/keys` is `etcdpy.server.v2.keys_api`, and `etcdpy.server.router` calls it.
+The main object here is `server.Server`. That router and the proxies subclass it:
 
     server = ...                    # a subclass, whose `serve` handles each request
     await server.start(listeners)   # accepts connections, but does not respond yet

@@ -1,4 +1,4 @@
-"""The data directory. The keys themselves are in `tree` (v2) and `mvcc` (v3).
+"""The data directory. v2's key tree is `etcdpy.tree.tree`, and v3's keys are in `etcdpy.mvcc`.
 
 `directory` has its names and lock, `wal` the write-ahead log, `snapshots` the snapshot files, and
 `engine` v3's version files. `markers` are small files for the next start, `repair` handles crashes

@@ -1,7 +1,8 @@
 """A member without log, disk or cluster: a tree that applies each proposal immediately.
 
-It provides only what the HTTP handlers need, so that they can be tested alone. Its indexes are
-those of a fresh single member: the first client write has index 4 and Raft index 5.
+It is for tests of the HTTP server, and for those that set the time or a member's state, which a
+real member's timers would change. Other tests of the v2 API use `tests.server.v2.member_thread`.
+Its indexes are those of a fresh single member: the first client write has index 4 and Raft index 5.
 """
 
 import asyncio
@@ -119,7 +120,7 @@ class TreeBackend:
         return time.time_ns() + self._ahead_ns
 
     def raft_status(self) -> RaftStatus:
-        return RaftStatus(self.commit, 2, MEMBER_ID)
+        return RaftStatus(self.commit, 2, MEMBER_ID if self.has_leader else 0)
 
     def applying_index(self) -> int:
         return self.commit
@@ -173,9 +174,6 @@ class TreeBackend:
     def watch(self, path: bytes, *, is_recursive: bool, is_stream: bool, since: int) -> Watcher:
         return self.tree.watch(path, is_recursive=is_recursive, is_stream=is_stream, since=since)
 
-    def unwatch(self, watcher: Watcher) -> None:
-        self.tree.unwatch(watcher)
-
     def members(self) -> list[Member]:
         return tree_members.list_members(self.tree)
 
@@ -199,11 +197,6 @@ class TreeBackend:
         self.commit += 1
         if rejection is not None:
             raise ReconfigurationError(rejection.value, member_id)
-
-    def leader(self) -> Member | None:
-        if not self.has_leader:
-            return None
-        return next(member for member in self.members() if member.id == MEMBER_ID)
 
     def store_stats(self) -> Mapping[str, int]:
         return self.tree.stats.as_json(self.tree.hub.count)

@@ -112,9 +112,6 @@ class Backend(Storage, Protocol):
         watcher limit is reached, or RAFT_INTERNAL if the cluster advances without this member.
         """
 
-    def unwatch(self, watcher: Watcher) -> None:
-        """Unregister a watch. Does nothing if it has already ended."""
-
     def members(self) -> list[Member]:
         """Return all members, sorted by ID."""
 
@@ -132,9 +129,6 @@ class Backend(Storage, Protocol):
 
     async def remove_member(self, member_id: int) -> None:
         """Remove a member permanently. Raises: ReconfigurationError."""
-
-    def leader(self) -> Member | None:
-        """Return the leader, None while there is none."""
 
     def store_stats(self) -> Mapping[str, int]:
         """Return the operation counters, with the API's names and order."""

@@ -20,11 +20,10 @@ from etcdpy.http.exchange import Exchange
 from etcdpy.http.messages.wire import JSON_TYPE, Response
 from etcdpy.http.overload.flow_control import FlowControl
 from etcdpy.http.overload.response_memory import ResponseMemory, TaskHolder
-from etcdpy.server.v2.backend import Backend
 from etcdpy.server.v2.listing_body import SHARED_BYTES_MAX, SLICE_BYTES, ListingBody, SharedBodies
-from etcdpy.server.v2.metering import Metering
-from etcdpy.server.v2.plans import KeysRenderer, ReadPlan
+from etcdpy.server.v2.plans import ReadPlan
 from etcdpy.server.v2.raw import CONTENT_HEADERS
+from etcdpy.server.v2.responses import KeysResponses
 
 log = logging.getLogger("etcdpy.etcdserver.api.v2http")
 
@@ -58,15 +57,11 @@ class ListingSender:
     """Renders the listings of one server, and sends each long one in a task of its own."""
 
     def __init__(
-        self,
-        backend: Backend,
-        renderer: KeysRenderer,
-        metering: Metering | None,
-        spawn: Callable[[Exchange, Coroutine[Any, Any, None]], None],
+        self, responses: KeysResponses, spawn: Callable[[Exchange, Coroutine[Any, Any, None]], None]
     ) -> None:
-        self._metering = metering
-        self._backend = backend
-        self._renderer = renderer
+        self._metering = responses.metering
+        self._backend = backend = responses.backend
+        self._renderer = responses.renderer
         self._spawn = spawn
         self._shared = SharedBodies(backend.tree)
         self._slice_lock = asyncio.Lock()  # held for each slice; first come, first served

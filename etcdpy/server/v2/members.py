@@ -66,7 +66,8 @@ def _show(backend: Backend, path: bytes, headers: bytes) -> Response:
         listed = {"members": [_shown(member) for member in backend.members()]}
         return Response(200, JSON_TYPE + headers, gojson.dumps(listed) + b"\n")
     if rest == b"/leader":
-        leader = backend.leader()
+        leader_id = backend.raft_status().leader_id
+        leader = next((member for member in backend.members() if member.id == leader_id), None)
         if leader is None:
             return wire.message(503, b'"During election"', headers)
         return Response(200, JSON_TYPE + headers, gojson.dumps(_shown(leader)) + b"\n")

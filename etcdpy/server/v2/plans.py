@@ -257,11 +257,11 @@ def status_of(event: Event) -> int:
     return 201 if action == CREATE or (action == SET and event.prev_node is None) else 200
 
 
-def is_action_only(event: Event, is_value_hidden: bool) -> bool:
-    """Return whether a success response omits its nodes."""
-    return is_value_hidden and event.action in _ACTIONS_WITH_VALUE
+def has_value(event: Event) -> bool:
+    """Return whether `noValueOnSuccess` omits this event's nodes from the response."""
+    return event.action in _ACTIONS_WITH_VALUE
 
 
 def body_of(event: Event, is_value_hidden: bool) -> bytes:
     """Return the body of a success response."""
-    return render_action(event) if is_action_only(event, is_value_hidden) else render_event(event)
+    return render_action(event) if is_value_hidden and has_value(event) else render_event(event)

@@ -1,16 +1,25 @@
-"""The wait of a read with `after=N`, until its path or anything below it has changed.
+"""A GET that waits: for an event (`wait=true`), the leader (`quorum=true`) or a change (`after=N`).
 
-Nothing is sent during the wait, because the status and the headers are those of the later read.
+Source: spec/v2/watch.md section 5.
 """
 
+import asyncio
 import logging
 from collections.abc import Callable
+from functools import partial
 from time import monotonic_ns
 from typing import Final
 
+from etcdpy.base.error_texts import RAFT_INTERNAL
+from etcdpy.base.errors import EtcdError
+from etcdpy.base.loops import running_loop
 from etcdpy.http.exchange import Exchange
-from etcdpy.http.usage.usage import WatchUsage
-from etcdpy.server.v2.plans import ReadPlan
+from etcdpy.server.v2.plans import ReadPlan, WatchPlan
+from etcdpy.server.v2.reading import Reads
+from etcdpy.server.v2.responses import KeysResponses
+from etcdpy.server.v2.traffic import QUORUM_GET
+from etcdpy.server.v2.watch import EventRenderer, ReplayQueue, WatchFeed
+from etcdpy.tree.reading import may_have_changed
 from etcdpy.tree.watch import Watcher
 
 log = logging.getLogger("etcdpy.etcdserver.api.v2http")
@@ -20,8 +29,92 @@ WAIT_S_MAX = 45.0
 _READ_FAILED: Final = "failed to read after a wait"
 
 
+class Waits:
+    """Begins each wait. `resume` authorizes and runs the read that follows a change."""
+
+    def __init__(
+        self, responses: KeysResponses, reads: Reads, resume: Callable[[ReadPlan, Exchange], None]
+    ) -> None:
+        self._responses = responses
+        self._reads = reads
+        self._resume = resume
+        self._backend = backend = responses.backend
+        self._render_event = EventRenderer()
+        self._replays = ReplayQueue(backend.tree, lambda work: running_loop().call_soon(work))
+
+    def watch(self, plan: WatchPlan, exchange: Exchange) -> None:
+        """Begin a long poll or a stream: register a watcher, whose events a `WatchFeed` sends."""
+        if exchange.is_done:  # the client left during its password check; nothing would unwatch
+            return
+        backend, responses = self._backend, self._responses
+        responses.traffic.watches_count += 1
+        try:
+            watcher = backend.watch(
+                plan.path,
+                is_recursive=plan.is_recursive,
+                is_stream=plan.is_stream,
+                since=plan.since,
+            )
+        except EtcdError as error:
+            responses.fail(error, exchange, "GET", is_left_behind=error.code == RAFT_INTERNAL)
+            return
+        usage = None
+        if responses.metering is not None:
+            responses.metering.count(exchange, 0, 0)
+            usage = responses.metering.open_watch(exchange)
+        feed = WatchFeed(
+            watcher,
+            exchange,
+            self._render_event,
+            backend.tree.unwatch,
+            self._replays,
+            large_bodies=responses.large_bodies,
+            usage=usage,
+        )
+        headers = responses.renderer.head_lines(watcher.start_index, backend.raft_status())
+        feed.start(headers, may_skip_events=plan.may_skip_events, heartbeat_s=plan.heartbeat_s)
+
+    def read_with_quorum(self, plan: ReadPlan, exchange: Exchange) -> None:
+        """Read once this member has applied every write that was acknowledged before now."""
+        backend = self._backend
+        if backend.writes.refusal:
+            self._responses.fail_over(exchange, QUORUM_GET)
+            return
+        if plan.after is None:  # otherwise the read after the wait is counted
+            self._responses.traffic.received[QUORUM_GET] += 1
+        try:
+            backend.linearized().add_done_callback(partial(self._on_quorum, plan, exchange))
+        except EtcdError as error:
+            self._responses.fail(error, exchange, QUORUM_GET)
+
+    def _on_quorum(self, plan: ReadPlan, exchange: Exchange, result: "asyncio.Future[int]") -> None:
+        if result.cancelled():  # the member is stopping
+            exchange.abort()
+        elif (error := result.exception()) is not None:
+            assert isinstance(error, EtcdError)
+            self._responses.fail(error, exchange, QUORUM_GET)
+        elif plan.after is None:
+            self._reads.read(plan, exchange, QUORUM_GET)
+        elif not exchange.is_done:
+            self._wait_for_change(plan, plan.after, exchange)
+
+    def _wait_for_change(self, plan: ReadPlan, after: int, exchange: Exchange) -> None:
+        """Read once the path, or anything below it, has changed since the index `after`."""
+        is_due = not after or exchange.connection.is_half_closed
+        if is_due or may_have_changed(self._backend.tree, plan.path, after):
+            self._resume(plan._replace(is_quorum=False, after=0), exchange)
+            return
+        self._responses.traffic.watches_count += 1
+        try:
+            watcher = self._backend.watch(plan.path, is_recursive=True, is_stream=False, since=0)
+        except EtcdError as error:
+            self._responses.fail(error, exchange, QUORUM_GET)
+            return
+        ChangeWait(plan, watcher, exchange, self._responses, self._resume)
+
+
 class ChangeWait:
-    """One waiting client: the owner of a watcher, and the responder of an exchange."""
+    """A wait with `after`. It sends nothing, because the later read decides the status."""
 
     __slots__ = ("_exchange", "_plan", "_resume", "_timer", "_unwatch", "_usage", "_watcher")
 
@@ -30,18 +123,17 @@ class ChangeWait:
         plan: ReadPlan,
         watcher: Watcher,
         exchange: Exchange,
-        *,
+        responses: KeysResponses,
         resume: Callable[[ReadPlan, Exchange], None],
-        unwatch: Callable[[Watcher], None],
-        usage: WatchUsage | None,
     ) -> None:
         """Begin to wait. Unless the client leaves, `resume` is then called with the read to run."""
         self._plan = plan
         self._watcher = watcher
         self._exchange = exchange
         self._resume = resume
-        self._unwatch = unwatch
-        self._usage = usage
+        self._unwatch = responses.backend.tree.unwatch
+        metering = responses.metering
+        self._usage = None if metering is None else metering.open_watch(exchange)
         self._timer = exchange.connection.server.loop.call_later(WAIT_S_MAX, self.wake)
         watcher.owner = exchange.responder = self
 

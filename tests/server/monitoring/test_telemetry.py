@@ -108,7 +108,7 @@ def test_watches_and_keys_that_expire_are_counted(tmp_path: Path) -> None:
             assert seen["etcd_debugging_store_watchers", ""] == 1
             assert seen["etcdpy_watch_paths", ""] == 1
             assert seen["etcdpy_expiring_keys", ""] == 1
-            member.v2.unwatch(watcher)
+            member.v2.tree.unwatch(watcher)
             await member.v2.propose(put(member, "a", ttl_ns=1))
             await until(lambda: scrape(member)["etcd_debugging_store_expires_total", ""] == 1)
             assert scrape(member)["etcd_debugging_store_watchers", ""] == 0

@@ -69,7 +69,7 @@ V2_DEFECTS = {
 AFTER_DEFECTS = {
     "got the stale index": (  # the wait begins without a quorum read
         "api = keys_api.KeysApi; run = api._run; api._run = lambda self, plan, exchange: ("
-        " self._wait_for_change(plan, plan.after, exchange) if getattr(plan, 'after', 0)"
+        " self._waits._wait_for_change(plan, plan.after, exchange) if getattr(plan, 'after', 0)"
         " else run(self, plan, exchange))"
     ),
     "do not reach the last state": "waiting.ChangeWait.wake = lambda _: None",

@@ -1,0 +1,72 @@
+"""A GET or HEAD that is served from this member's tree, without a log entry."""
+
+from etcdpy.base.error_texts import KEY_NOT_FOUND
+from etcdpy.base.errors import EtcdError
+from etcdpy.http.exchange import Exchange
+from etcdpy.server.v2 import raw
+from etcdpy.server.v2.events import render_read, render_value
+from etcdpy.server.v2.large_bodies import INLINE_VALUE_BYTES_MAX
+from etcdpy.server.v2.listing import ListingSender
+from etcdpy.server.v2.plans import ReadPlan
+from etcdpy.server.v2.responses import KeysResponses
+from etcdpy.tree.event import GET, Event, NodeView
+from etcdpy.tree.node import view
+from etcdpy.tree.paths import KEYS_ROOT
+from etcdpy.tree.reading import find_value
+
+
+class Reads:
+    """Reads keys and directories. A read that must wait first comes here from `waiting`."""
+
+    def __init__(self, responses: KeysResponses, listings: ListingSender) -> None:
+        self._responses = responses
+        self._listings = listings
+        self._backend = responses.backend
+        self._tree = responses.backend.tree
+        self._traffic = responses.traffic
+
+    def read_value(self, exchange: Exchange, key: bytes) -> None:
+        """Serve a GET without parameters, the most common request."""
+        self._traffic.received["GET"] += 1
+        found = find_value(self._tree, KEYS_ROOT + key)
+        if found is None:
+            self.read(ReadPlan(KEYS_ROOT + key), exchange, "GET")
+        elif len(found.value) > INLINE_VALUE_BYTES_MAX:
+            self._respond_file(view(found, KEYS_ROOT + key, 0), exchange, "GET")
+        else:
+            body = render_value(key, found.value, found.modified_index, found.created_index)
+            self._responses.respond(200, self._tree.index, body, exchange, "GET")
+
+    def read(self, plan: ReadPlan, exchange: Exchange, method: str) -> None:
+        """Serve a read from the current state of the tree, and count it under `method`."""
+        if plan.is_recursive:
+            self._traffic.recursive_reads_count += 1
+        tree, now_ns = self._tree, self._backend.now_ns()
+        try:
+            node = tree.get(plan.path, now_ns)
+            if plan.is_raw:
+                raw.check_kind(plan, node, tree.index)
+        except EtcdError as error:
+            if plan.is_raw and plan.is_recursive and error.code == KEY_NOT_FOUND:
+                self._responses.respond_raw(200, b"", None, exchange, method)  # it has no keys
+            else:
+                self._responses.fail(error, exchange, method)
+            return
+        if node.is_dir:
+            body = self._listings.render_or_send(plan, exchange, method, now_ns)
+        elif plan.is_raw:
+            body = node.value
+        else:
+            self._respond_file(node, exchange, method)
+            return
+        if body is not None and plan.is_raw:
+            self._responses.respond_raw(200, body, None if node.is_dir else node, exchange, method)
+        elif body is not None:
+            self._responses.respond(200, tree.index, body, exchange, method)
+
+    def _respond_file(self, file: NodeView, exchange: Exchange, method: str) -> None:
+        index = self._tree.index
+        if len(file.value or b"") > INLINE_VALUE_BYTES_MAX:
+            self._responses.respond_large(200, Event(GET, file, None, index), exchange, method)
+        else:
+            self._responses.respond(200, index, render_read(file), exchange, method)

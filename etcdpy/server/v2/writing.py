@@ -1,0 +1,103 @@
+"""A PUT, POST or DELETE: its command goes through Raft, and its result goes to the client."""
+
+import logging
+
+from etcdpy.base.error_texts import INVALID_FORM
+from etcdpy.base.errors import EtcdError
+from etcdpy.cluster.apply.applier import ResultReceiver
+from etcdpy.http.exchange import Exchange
+from etcdpy.server.v2 import plans, raw
+from etcdpy.server.v2.deletions import RecordedDeletion
+from etcdpy.server.v2.large_bodies import is_large
+from etcdpy.server.v2.params import NO_VALUE
+from etcdpy.server.v2.plans import WritePlan
+from etcdpy.server.v2.responses import KeysResponses
+from etcdpy.tree.event import Event
+
+log = logging.getLogger("etcdpy.etcdserver.api.v2http")
+
+_WRITE_FAILED = "failed to write a response"
+
+
+class Write:
+    """One write, from `admit` to its response. A `write_queue.Write`, then a `ResultReceiver`."""
+
+    __slots__ = ("_exchange", "_plan", "_responses")
+
+    def __init__(self, responses: KeysResponses, plan: WritePlan, exchange: Exchange) -> None:
+        self._responses = responses
+        self._plan = plan
+        self._exchange = exchange
+
+    def admit(self) -> None:
+        """Start the write, or queue it while too many others are in flight."""
+        responses, plan, exchange = self._responses, self._plan, self._exchange
+        if plan.needs_directory:
+            node = responses.backend.tree.find_node(plan.command.path)
+            if node is not None and node.children is None:
+                responses.reject(EtcdError(INVALID_FORM, NO_VALUE), exchange)
+                return
+        responses.traffic.received[exchange.head.method] += 1
+        queue = responses.backend.writes
+        if queue.refusal:
+            responses.fail_over(exchange, exchange.head.method)
+        elif queue.has_room_for(plan.command):
+            self.start()
+        else:
+            client = exchange.connection.origin.v2_client(exchange.head.fields.authorization)
+            size_bytes = len(exchange.path) + len(exchange.query) + len(exchange.data)
+            queue.add(client, exchange.connection, self, size_bytes)
+
+    def start(self) -> None:
+        """Propose the command. The applier later calls `set_result` or `set_exception`."""
+        responses, command, exchange = self._responses, self._plan.command, self._exchange
+        receiver: ResultReceiver = self
+        if exchange.head.method == "DELETE" and responses.metering is not None:
+            deletions = responses.metering.deletions
+            receiver = RecordedDeletion(deletions, responses.backend, exchange, command, receiver)
+        if responses.audit is not None:
+            receiver = responses.audit.wrap(exchange, command, receiver)
+        try:
+            responses.backend.submit(command, receiver)
+        except EtcdError as error:
+            self.set_exception(error)
+
+    def set_result(self, event: Event) -> None:
+        """Respond with the event that the tree returned."""
+        plan, exchange = self._plan, self._exchange
+        try:
+            status, method = plans.status_of(event), exchange.head.method
+            if plan.is_raw:
+                body = raw.render_new_key(event.node) if method == "POST" else b""
+                self._responses.respond_raw(status, body, event.node, exchange, method)
+            elif is_large(event) and not (plan.is_value_hidden and plans.has_value(event)):
+                self._responses.respond_large(status, event, exchange, method)
+            else:
+                body = plans.body_of(event, plan.is_value_hidden)
+                self._responses.respond(status, event.index, body, exchange, method)
+        except Exception:  # one failed response must not stop the apply loop
+            log.exception(_WRITE_FAILED)
+            exchange.abort()
+
+    def set_exception(self, error: EtcdError) -> None:
+        """Respond with the write's error."""
+        exchange = self._exchange
+        try:
+            if self._plan.is_raw:
+                error = raw.with_remedy(self._plan, exchange.head.method, error)
+            self._responses.fail(error, exchange, exchange.head.method)
+        except Exception:  # one failed response must not stop the apply loop
+            log.exception(_WRITE_FAILED)
+            exchange.abort()
+
+    def done(self) -> bool:
+        """Return False, because the result is always wanted."""
+        return False
+
+    def is_abandoned(self) -> bool:
+        """Return whether the client has disconnected, so that the queue can drop the write."""
+        return self._exchange.is_done
+
+    def reject(self, error: EtcdError) -> None:
+        """Respond with the queue's error."""
+        self.set_exception(error)
