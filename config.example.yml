@@ -265,6 +265,11 @@ initial-election-tick-advance: true
 # Hold a Raft pre-vote before each election. Always enabled; `false` only logs a warning.
 pre-vote: true
 
+# Exchange Raft messages with peers over WebSockets. With `false`, this member's peer connections
+# carry the messages directly, which uses less CPU time. Members with different values work
+# together.
+peer-websocket: true
+
 # Highest feature level that this member announces. The cluster stays at the lowest level that a
 # member announces, so the previous release's level postpones an upgrade of the data format and
 # keeps a downgrade possible. A cluster's level cannot be lowered.

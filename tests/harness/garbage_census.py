@@ -68,7 +68,7 @@ def _count() -> dict[str, Counter[str]]:
 
 def _serve(listener: socket.socket) -> None:
     with listener.accept()[0] as first:
-        preload.load()  # importing a module leaves garbage
+        preload.load("aiohttp.web")  # importing a module leaves garbage
         gc.disable()
         gc.collect()
         gc.freeze()

@@ -53,7 +53,7 @@ def main() -> None:
 
 def _load() -> None:
     """Import what every member needs, from this release or an earlier one."""
-    for name in ("etcdpy.cli.main" if _has("cli/main") else "etcdpy.cli", "aiohttp"):
+    for name in ("etcdpy.cli.main" if _has("cli/main") else "etcdpy.cli", "aiohttp.web"):
         import_module(name)
     import_module("dns.asyncresolver")
     for path in filter(_has, ("server/member/preload", "run/preload")):

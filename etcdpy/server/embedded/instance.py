@@ -212,7 +212,7 @@ class Instance(Host):
                 self._begin(loop, self._serve(run, start)).add_done_callback(self._end_serving)
 
         if "," in self.plan.config.initial_cluster or self.plan.config.join:
-            preload.load()  # importing aiohttp to dial a peer would block the host's loop
+            preload.load("aiohttp.web")  # importing it for a peer would block the host's loop
         if not self.is_stopping:
             loop.call_soon_threadsafe(serve, context=self._context)
             self._served.wait()

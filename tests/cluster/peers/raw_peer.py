@@ -8,6 +8,8 @@ from contextlib import asynccontextmanager
 from typing import Any, NamedTuple
 from zlib import crc32
 
+from websockets.frames import Frame, Opcode
+
 from etcdpy.consensus.codec import encode_messages
 from etcdpy.consensus.messages import Message
 from tests.harness.deadlines import DEADLINE_S
@@ -19,6 +21,13 @@ from tests.http.peering import (
 
 MESSAGES, PING, PONG, GOODBYE = 1, 2, 3, 4
 FRAME = struct.Struct("<III")
+ASKING = {
+    "Connection": "Upgrade",
+    "Upgrade": "websocket",
+    "Sec-WebSocket-Version": "13",
+    "Sec-WebSocket-Key": "A" * 22 + "==",
+    "Sec-WebSocket-Protocol": "etcdpy-peer",
+}
 
 
 class Response(NamedTuple):
@@ -33,6 +42,8 @@ class Response(NamedTuple):
 
 class RawConnection:
     """A raw connection to a member's peer port, on which a test can send anything."""
+
+    is_websocket = True  # the fixture `both_upgrades` changes it
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self.reader = reader
@@ -53,12 +64,14 @@ class RawConnection:
 
     async def open_stream(self, sender: int, to: int, protocol: int = 2) -> None:
         headers = handshake(sender, to) | {"Connection": "Upgrade", "Upgrade": "etcdpy-peer"}
+        headers |= ASKING if self.is_websocket else {}
         spoken = ",".join(str(version) for version in range(1, protocol + 1))
         self.request(
             f"GET /raft/stream/etcdpy/{sender:x}", headers | {"X-Etcdpy-Protocols": spoken}
         )
         answer = await self.read_response()
         assert answer.status == 101
+        assert ("sec-websocket-accept" in answer.headers) == self.is_websocket
         assert answer.headers["x-etcdpy-protocol"] == f"{protocol}"
         self.seed = int(answer.headers["x-etcdpy-stream"], 16)
         self.back = self.seed ^ 0xFFFFFFFF
@@ -67,12 +80,22 @@ class RawConnection:
         self.seed = crc32(payload, crc32(struct.pack("<II", len(payload), kind), self.seed))
         return FRAME.pack(len(payload), kind, self.seed) + payload
 
+    def write(self, data: bytes) -> None:
+        """Send any bytes on the stream."""
+        self.writer.write(
+            Frame(Opcode.BINARY, data).serialize(mask=True) if self.is_websocket else data
+        )
+
     def send(self, *messages: Message) -> bytes:
         data = self.frame(MESSAGES, encode_messages(messages))
-        self.writer.write(data)
+        self.write(data)
         return data
 
     async def receive(self) -> tuple[int, bytes]:
+        if self.is_websocket:  # a small frame is one message
+            first, size = await self.reader.readexactly(2)
+            assert first == 0x80 | Opcode.BINARY
+            await self.reader.readexactly(2 if size == 126 else 0)
         length, kind, crc = FRAME.unpack(await self.reader.readexactly(FRAME.size))
         payload = await self.reader.readexactly(length)
         self.back = crc32(payload, crc32(struct.pack("<II", length, kind), self.back))

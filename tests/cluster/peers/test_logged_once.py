@@ -30,6 +30,7 @@ def test_the_number_of_remembered_problems_is_limited() -> None:
     assert not logged_once.is_new("one more", "x")
 
 
+@pytest.mark.usefixtures("both_upgrades")
 def test_a_guest_peer_that_keeps_reconnecting_is_logged_once(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
@@ -41,9 +42,9 @@ def test_a_guest_peer_that_keeps_reconnecting_is_logged_once(
             for _ in range(TIMES):
                 async with dial(node) as dialled:
                     await dialled.open_stream(0xBAD, 1)
-                    dialled.writer.write(dialled.frame(PING, b"12345678"))
+                    dialled.write(dialled.frame(PING, b"12345678"))
                     await dialled.receive()
-                    dialled.writer.write(b"\xff" * 100)
+                    dialled.write(b"\xff" * 100)
                     await dialled.wait_closed()
                 await until(lambda: node.find_peer(0xBAD) is None, "forgotten")
             assert rejected[Cause.PROTOCOL_ERROR] == TIMES

@@ -143,6 +143,7 @@ def test_an_invalid_handshake_is_rejected_with_the_reason(
     assert logged(caplog, expected.message) == 1
 
 
+@pytest.mark.usefixtures("both_upgrades")
 def test_each_cause_is_logged_once_until_the_peer_connects(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
@@ -259,18 +260,20 @@ def test_requests_of_a_real_etcd_are_rejected_with_the_messages_of_etcd(
 # Input on a stream
 
 
+@pytest.mark.usefixtures("both_upgrades")
 def test_messages_from_a_raw_peer_are_delivered() -> None:
     async def test() -> None:
         async with lone_member() as node, dial(node) as dialled:
             await dialled.open_stream(2, 1)
             dialled.send(heartbeat(2, 1, 1), append(2, 1))
             await until(lambda: len(node.driver.messages) == 2, "the message has arrived")
-            dialled.writer.write(dialled.frame(PING, b"12345678"))
+            dialled.write(dialled.frame(PING, b"12345678"))
             assert await dialled.receive() == (PONG, b"12345678")
 
     run(test)
 
 
+@pytest.mark.usefixtures("both_upgrades")
 def test_frames_may_come_in_any_pieces() -> None:
     async def test() -> None:
         async with lone_member() as node, dial(node) as dialled:
@@ -278,7 +281,7 @@ def test_frames_may_come_in_any_pieces() -> None:
             sent = [append(2, 1, 1, bytes(3000), 3), heartbeat(2, 1, 2), append(2, 1, 9)]
             data = b"".join(dialled.frame(MESSAGES, encode_messages([m])) for m in sent)
             for start in range(0, len(data), 611):
-                dialled.writer.write(data[start : start + 611])
+                dialled.write(data[start : start + 611])
                 await asyncio.sleep(0.001)
             await until(lambda: node.driver.messages == sent, "the message has arrived")
 
@@ -315,12 +318,13 @@ BROKEN = [
 
 
 @pytest.mark.parametrize(("kind", "payload"), BROKEN)
+@pytest.mark.usefixtures("both_upgrades")
 def test_invalid_input_ends_only_its_stream(kind: int, payload: bytes) -> None:
     async def test() -> None:
         async with lone_member() as node:
             async with dial(node) as dialled:
                 await dialled.open_stream(2, 1)
-                dialled.writer.write(dialled.frame(kind, payload))
+                dialled.write(dialled.frame(kind, payload))
                 answer, reason = await dialled.receive()
                 assert answer == GOODBYE
                 assert reason.startswith(b"protocol broken\n")
@@ -335,32 +339,35 @@ def test_invalid_input_ends_only_its_stream(kind: int, payload: bytes) -> None:
     run(test)
 
 
+@pytest.mark.usefixtures("both_upgrades")
 def test_a_flipped_bit_is_detected() -> None:
     async def test() -> None:
         async with lone_member() as node, dial(node) as dialled:
             await dialled.open_stream(2, 1)
             data = bytearray(dialled.frame(MESSAGES, encode_messages([append(2, 1)])))
             data[-1] ^= 1
-            dialled.writer.write(bytes(data))
+            dialled.write(bytes(data))
             assert (await dialled.receive())[0] == GOODBYE
             assert node.driver.messages == []
 
     run(test)
 
 
+@pytest.mark.usefixtures("both_upgrades")
 def test_a_replayed_frame_is_detected() -> None:
     async def test() -> None:
         async with lone_member() as node, dial(node) as dialled:
             await dialled.open_stream(2, 1)
             data = dialled.send(heartbeat(2, 1, 1))
             await until(lambda: node.driver.contexts == [1], "the first message has arrived")
-            dialled.writer.write(data)
+            dialled.write(data)
             assert (await dialled.receive())[0] == GOODBYE
             assert node.driver.contexts == [1]
 
     run(test)
 
 
+@pytest.mark.usefixtures("both_upgrades")
 def test_a_replayed_stream_is_detected() -> None:
     async def test() -> None:
         async with lone_member() as node:
@@ -370,30 +377,32 @@ def test_a_replayed_stream_is_detected() -> None:
                 await until(lambda: node.driver.contexts == [1], "the first message has arrived")
             async with dial(node) as dialled:
                 await dialled.open_stream(2, 1)
-                dialled.writer.write(data)
+                dialled.write(data)
                 assert (await dialled.receive())[0] == GOODBYE
             assert node.driver.contexts == [1]
 
     run(test)
 
 
+@pytest.mark.usefixtures("both_upgrades")
 def test_a_huge_frame_is_rejected_by_its_header() -> None:
     async def test() -> None:
         limits = {"batch_bytes_max": 1024, "frame_bytes_max": 1024}
         async with lone_member(**limits) as node, dial(node) as dialled:
             await dialled.open_stream(2, 1)
-            dialled.writer.write(FRAME.pack(1025, MESSAGES, 0))
+            dialled.write(FRAME.pack(1025, MESSAGES, 0))
             words = b"protocol broken\na frame of 1025 bytes exceeds the limit of 1024"
             assert await dialled.receive() == (GOODBYE, words)
 
     run(test)
 
 
+@pytest.mark.usefixtures("both_upgrades")
 def test_a_truncated_frame_is_noticed_at_the_end() -> None:
     async def test() -> None:
         async with lone_member() as node, dial(node) as dialled:
             await dialled.open_stream(2, 1)
-            dialled.writer.write(dialled.frame(MESSAGES, encode_messages([append(2, 1)]))[:-1])
+            dialled.write(dialled.frame(MESSAGES, encode_messages([append(2, 1)]))[:-1])
             dialled.writer.write_eof()
             await dialled.wait_closed()
             await until(
@@ -404,13 +413,14 @@ def test_a_truncated_frame_is_noticed_at_the_end() -> None:
     run(test)
 
 
+@pytest.mark.usefixtures("both_upgrades")
 def test_broken_streams_are_logged_once(caplog: pytest.LogCaptureFixture) -> None:
     async def test() -> None:
         async with lone_member() as node:
             for _ in range(4):
                 async with dial(node) as dialled:
                     await dialled.open_stream(2, 1)
-                    dialled.writer.write(dialled.frame(MESSAGES, b"\xc1"))
+                    dialled.write(dialled.frame(MESSAGES, b"\xc1"))
                     await dialled.wait_closed()
             assert node.transport.counters.rejected[Cause.PROTOCOL_ERROR] == 4
 
@@ -418,6 +428,7 @@ def test_broken_streams_are_logged_once(caplog: pytest.LogCaptureFixture) -> Non
     assert logged(caplog, "lost the TCP streaming connection from peer 2") == 1
 
 
+@pytest.mark.usefixtures("both_upgrades")
 def test_a_half_open_stream_is_closed() -> None:
     async def test() -> None:
         async with lone_member(read_timeout_s=0.2) as node, dial(node) as dialled:
@@ -429,6 +440,7 @@ def test_a_half_open_stream_is_closed() -> None:
     run(test)
 
 
+@pytest.mark.usefixtures("both_upgrades")
 def test_a_peer_that_pings_and_never_reads_is_disconnected() -> None:
     async def test() -> None:
         async with lone_member() as node, dial(node) as dialled:
@@ -437,7 +449,7 @@ def test_a_peer_that_pings_and_never_reads_is_disconnected() -> None:
             transport.pause_reading()
             rejected = node.transport.counters.rejected
             for _ in range(10_000):
-                dialled.writer.write(dialled.frame(PING, bytes(4096)))
+                dialled.write(dialled.frame(PING, bytes(4096)))
                 await asyncio.sleep(0)
                 if rejected[Cause.PROTOCOL_ERROR]:
                     break
@@ -446,6 +458,7 @@ def test_a_peer_that_pings_and_never_reads_is_disconnected() -> None:
     run(test)
 
 
+@pytest.mark.usefixtures("both_upgrades")
 def test_messages_in_flight_on_the_previous_stream_are_still_delivered() -> None:
     async def test() -> None:
         async with (
@@ -470,6 +483,7 @@ def test_messages_in_flight_on_the_previous_stream_are_still_delivered() -> None
     run(test)
 
 
+@pytest.mark.usefixtures("both_upgrades")
 def test_the_end_of_an_older_stream_is_not_a_lost_peer() -> None:
     async def test() -> None:
         async with lone_member() as node, dial(node) as older, dial(node) as newer:
@@ -488,6 +502,7 @@ def test_the_end_of_an_older_stream_is_not_a_lost_peer() -> None:
     run(test)
 
 
+@pytest.mark.usefixtures("both_upgrades")
 def test_the_acceptor_sends_nothing_before_the_dialler_does() -> None:
     async def test() -> None:
         async with (
@@ -498,7 +513,7 @@ def test_the_acceptor_sends_nothing_before_the_dialler_does() -> None:
             await until(lambda: peer_of(node).counters.dials_failed == 2, "two failed dials")
             node.send(heartbeat(1, 2, 1))
             assert peer_of(node).counters.dropped_messages == 1
-            dialled.writer.write(dialled.frame(PING, b"12345678"))
+            dialled.write(dialled.frame(PING, b"12345678"))
             assert await dialled.receive() == (PONG, b"12345678")
             node.send(heartbeat(1, 2, 2))
             expected_payload = encode_messages([heartbeat(1, 2, 2)])
@@ -507,6 +522,7 @@ def test_the_acceptor_sends_nothing_before_the_dialler_does() -> None:
     run(test)
 
 
+@pytest.mark.usefixtures("both_upgrades")
 def test_an_older_release_gets_only_replies_on_the_stream_that_it_dialled() -> None:
     async def test() -> None:
         async with (
@@ -520,12 +536,13 @@ def test_an_older_release_gets_only_replies_on_the_stream_that_it_dialled() -> N
             node.send(heartbeat(1, 2, 2))
             assert peer_of(node).counters.dropped_messages == 1
             assert not node.transport.is_active(2)
-            dialled.writer.write(dialled.frame(PING, b"12345678"))
+            dialled.write(dialled.frame(PING, b"12345678"))
             assert await dialled.receive() == (PONG, b"12345678")
 
     run(test)
 
 
+@pytest.mark.usefixtures("both_upgrades")
 def test_buffers_for_a_dialler_that_does_not_read_are_limited_until_it_is_disconnected() -> None:
     async def test() -> None:
         limits = {"write_bytes_max": 64 << 10, "queue_bytes_max": 256 << 10}
@@ -549,6 +566,7 @@ def test_buffers_for_a_dialler_that_does_not_read_are_limited_until_it_is_discon
     run(test)
 
 
+@pytest.mark.usefixtures("both_upgrades")
 def test_stop_ends_accepted_streams() -> None:
     async def test() -> None:
         async with lone_member() as node, dial(node) as dialled:

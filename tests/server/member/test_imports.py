@@ -98,6 +98,11 @@ def test_an_embedded_server_is_ready_without_the_slow_modules() -> None:
     assert slow_ones(modules_after("import etcdpy\nwith etcdpy.Server(): pass")) == []
 
 
+def test_a_single_member_does_not_import_the_server_of_aiohttp() -> None:
+    code = "import etcdpy.server.member.preload as p, etcdpy\nwith etcdpy.Server(): p.load()"
+    assert "aiohttp.web" not in modules_after(code)
+
+
 def test_the_preload_does_not_run_on_the_event_loop(member: PreludeMember) -> None:
     assert "preloaded in preload" in member.log_text()
 

@@ -35,7 +35,7 @@ def load() -> None:
         if not module.name.endswith("__main__"):
             with suppress(ImportError):  # of an extra
                 import_module(module.name)
-    import_module("etcdpy.server.member.preload").load()
+    import_module("etcdpy.server.member.preload").load("aiohttp.web")
     _detach_from_real_process()
     _shorten_limits()
 

@@ -94,6 +94,7 @@ def _run(name: str, is_traced: bool) -> Result:
 
     def main() -> int:
         if name.isdigit():
+            os.environ.setdefault("ETCDPY_PEER_WEBSOCKET", "false" if seed % 5 == 4 else "")
             repairs = past if seed % 4 < 2 else scenarios
             scenario = (repairs if seed % 3 else stalls).run_seed(seed)
         else:

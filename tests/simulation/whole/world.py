@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import os
 import random
 from base64 import b64decode
 from collections import Counter
@@ -55,6 +56,7 @@ class World:
         self._names = (f"m{number}" for number in count(1))
         #: What `configure` gives to every machine.
         self.shared_flags = {"join_token_file": TOKEN_FILE} if mode is Mode.JOIN else {}
+        self.shared_flags["peer_websocket"] = os.environ.get("ETCDPY_PEER_WEBSOCKET", "")
         Path(TOKEN_FILE).write_text("0123456789abcdef" * 4)
         for _ in range(size):
             self.add_node()

@@ -68,12 +68,16 @@ async def a_snapshot_arrives_on_a_very_narrow_link(seed: int) -> World:
 
 
 async def only_an_overloaded_leader_excuses_slow_followers(seed: int) -> World:
-    return await _overload_links(seed, 30.0)
+    """The values are small, so that the open fault of the next scenario plays no part."""
+    return await _overload_links(seed, 30.0, 500)
 
 
 async def a_leader_keeps_its_term_while_its_links_are_full_for_minutes(seed: int) -> World:
-    """An open fault: the leader can lose its term, on half of all seeds even within 30 s."""
-    return await _overload_links(seed, 90.0)
+    """An open fault: the leader can lose its term, on half of all seeds even within 30 s.
+
+    One value occupies a link for longer than the shortest election timeout.
+    """
+    return await _overload_links(seed, 90.0, 2000)
 
 
 async def a_leader_keeps_its_term_on_full_links_of_128_kbit_s(seed: int) -> World:
@@ -88,14 +92,14 @@ async def a_leader_keeps_its_term_on_full_links_of_128_kbit_s(seed: int) -> Worl
     return world
 
 
-async def _overload_links(seed: int, overload_s: float) -> World:
+async def _overload_links(seed: int, overload_s: float, value_bytes: int) -> World:
     world, leader, followers = await _create(seed)
-    term, value = await _term_of(leader), b64encode(bytes(2000)).decode()
+    term, value = await _term_of(leader), b64encode(bytes(value_bytes)).decode()
 
     async def overload() -> None:
         while True:
             world.spawn(leader.call("kv/put", key="eA==", value=value))
-            await asyncio.sleep(0.5)
+            await asyncio.sleep(value_bytes / (2 * faults.NARROW_RATES[0]))
 
     async def expect_no_excuse(nodes: list[Node], when: str) -> None:
         relieve = faults.watch_overload(world)
