@@ -9,16 +9,16 @@ from etcdpy.server.v2 import listing_body, waiting
 from etcdpy.tree.history import EVENTS_MAX
 from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import wait_until
-from tests.http.server import ServerThread
 from tests.server.proxy.v2.serving import ProxyThread, url_of
 from tests.server.v2 import asking
 from tests.server.v2.asking import begin, error_of, finish
+from tests.server.v2.member_thread import MemberThread
 from tests.tree import writes
 
 
 @pytest.fixture
 def server():
-    with ServerThread() as thread:
+    with MemberThread() as thread:
         asking.ask(thread.port, "PUT", "/v2/raw/d/a", "1")  # index 4
         yield thread
         assert thread.errors == []

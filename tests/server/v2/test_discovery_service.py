@@ -7,13 +7,12 @@ import pytest
 from etcdpy.base.errors import EtcdError
 from etcdpy.http.messages.wire import Caller, Request, Response
 from etcdpy.http.sockets.acceptor import ConnectionInfo
-from etcdpy.server.member.route_tables import CLIENT_ROUTES, CLIENT_ROUTES_WITH_DISCOVERY
 from etcdpy.server.v2.discovery_service import SIZE_MAX, TTL_S, make_token
 from etcdpy.tree.command import Command
 from tests.harness.raw_http import exchange, request
 from tests.http.backend import TreeBackend
 from tests.http.direct_calls import with_exchange
-from tests.http.server import ServerThread
+from tests.server.v2.member_thread import MemberThread
 
 
 def ask(backend: TreeBackend, query: bytes = b"", host: bytes = b"Host: h:1\r\n") -> Response:
@@ -116,8 +115,8 @@ def test_with_auth_a_url_requires_permission_to_write_its_keys(
 
 
 def test_the_route_exists_only_when_enabled() -> None:
-    for routes, status in ((CLIENT_ROUTES, 404), (CLIENT_ROUTES_WITH_DISCOVERY, 200)):
-        with ServerThread(routes=routes) as server:
+    for flags, status in (([], 404), (["--discovery-service"], 200)):
+        with MemberThread(*flags) as server:
             response = exchange(server.port, request(b"GET", b"/new?size=2"))
             assert response.status == status
             if status == 200:

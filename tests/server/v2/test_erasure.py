@@ -8,8 +8,8 @@ from urllib.parse import parse_qsl
 import pytest
 
 from tests.harness.client import FORM
-from tests.http.server import ServerThread
 from tests.server.v2 import asking
+from tests.server.v2.member_thread import MemberThread
 
 KNOWN = {"ttl", "prevExist", "sorted"}
 JSON = ["-H", "Content-Type: application/json", "-d", "{}"]
@@ -17,7 +17,7 @@ JSON = ["-H", "Content-Type: application/json", "-d", "{}"]
 
 @pytest.fixture
 def server():
-    with ServerThread() as thread:
+    with MemberThread() as thread:
         asking.ask(thread.port, "PUT", "/v2/raw/k", "held")
         yield thread
         assert thread.errors == []

@@ -7,8 +7,8 @@ from contextlib import ExitStack
 import pytest
 
 from tests.harness.raw_http import Wire, WireError, get_key, put_key
-from tests.http.server import ServerThread
 from tests.server.proxy.v2.serving import ProxyThread, url_of
+from tests.server.v2.member_thread import MemberThread
 
 
 def open_watch(stack, port, query):
@@ -20,7 +20,7 @@ def open_watch(stack, port, query):
 
 def test_only_a_watch_that_asks_gets_whitespace_and_it_never_ends_without_an_event():
     with ExitStack() as stack:
-        server = stack.enter_context(ServerThread())
+        server = stack.enter_context(MemberThread())
         proxies = [
             stack.enter_context(ProxyThread([url_of(server.port)], proxy_coalesce=is_shared))
             for is_shared in (False, True)
@@ -47,7 +47,7 @@ def test_only_a_watch_that_asks_gets_whitespace_and_it_never_ends_without_an_eve
 
 @pytest.mark.parametrize("text", ["", "0", "-1", "1.5", "5s", "true", "3601", "9" * 30])
 def test_an_invalid_interval_is_rejected_only_for_a_watch(text):
-    with ServerThread() as server:
+    with MemberThread() as server:
         status, body = get_key(server.port, f"/v2/keys/?wait=true&heartbeat={text}")
         error = json.loads(body)
         assert (status, error["errorCode"]) == (400, 209)

@@ -1,10 +1,13 @@
-"""Each request for a key gets its response, also if the backend fails."""
+"""Each request for a key gets its response, also if the backend fails.
+
+These tests need the fake backend: they hold a read, or set a state that a member's timers reset.
+"""
 
 import asyncio
 
 import pytest
 
-from etcdpy.base.error_texts import RAFT_INTERNAL
+from etcdpy.base.error_texts import RAFT_INTERNAL, TOO_MANY_REQUESTS
 from etcdpy.base.errors import EtcdError
 from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import wait_until
@@ -29,6 +32,14 @@ def test_a_quorum_read_that_fails_gets_the_error(server, monkeypatch, query):
 
     monkeypatch.setattr(server.backend, "linearized", fail)
     assert error_of(ask(server.port, "GET", f"/v2/keys/a?{query}")) == (500, RAFT_INTERNAL)
+
+
+def test_a_quorum_read_that_cannot_begin_gets_the_error(server, monkeypatch):
+    def fail():
+        raise EtcdError(TOO_MANY_REQUESTS, b"etcdserver: too many requests")
+
+    monkeypatch.setattr(server.backend, "linearized", fail)
+    assert error_of(ask(server.port, "GET", "/v2/keys/a?quorum=true"))[1] == TOO_MANY_REQUESTS
 
 
 def test_each_write_is_counted_as_received(server):

@@ -20,6 +20,7 @@ from tests.harness.raw_http import connect, exchange, read_all, request, small_b
 from tests.http.server import ServerThread
 from tests.server.v2 import oracle
 from tests.server.v2.asking import ask
+from tests.server.v2.member_thread import MemberThread
 from tests.tree import writes
 
 DIRECTORIES = 30
@@ -29,29 +30,29 @@ TARGET = b"/v2/keys/?recursive=true&sorted=true"
 
 
 @pytest.fixture
-def server() -> Iterator[ServerThread]:
-    with ServerThread() as thread:
+def server() -> Iterator[MemberThread]:
+    with MemberThread() as thread:
         thread.call(lambda: fill(thread))
         yield thread
         assert thread.errors == []
 
 
-def fill(server: ServerThread) -> None:
+def fill(server: MemberThread) -> None:
     for directory in range(DIRECTORIES):
         for number in range(FILES):
             path = b"/1/d%03d/%d" % (directory, number)
             writes.set_(server.backend.tree, path, value=b"before" * 5, now_ns=0)
 
 
-def expected(server: ServerThread) -> bytes:
+def expected(server: MemberThread) -> bytes:
     return server.call(lambda: oracle.render_listing(server.backend.tree, b"/1", True, True, 0))
 
 
-def is_any_listing_open(server: ServerThread) -> bool:
+def is_any_listing_open(server: MemberThread) -> bool:
     return bool(server.call(lambda: server.backend.tree.old_values.is_wanted))
 
 
-def test_the_body_is_the_listing_and_the_connection_stays_open(server: ServerThread) -> None:
+def test_the_body_is_the_listing_and_the_connection_stays_open(server: MemberThread) -> None:
     first = request(target=TARGET, is_last=False)
     head, body, rest = unchunked(exchange(server.port, first + request(target=TARGET)).data)
     assert head.startswith(b"HTTP/1.1 200 OK\r\n")
@@ -64,14 +65,14 @@ def test_the_body_is_the_listing_and_the_connection_stays_open(server: ServerThr
     assert not is_any_listing_open(server)
 
 
-def test_a_large_non_recursive_listing_is_streamed_too(server: ServerThread) -> None:
+def test_a_large_non_recursive_listing_is_streamed_too(server: MemberThread) -> None:
     assert FILES > INLINE_LISTING_NODES_MAX
     data = exchange(server.port, request(target=b"/v2/keys/d000?sorted=true")).data
     nodes = json.loads(unchunked(data)[1])["node"]["nodes"]
     assert len(nodes) == FILES
 
 
-def test_an_http_1_0_listing_ends_with_the_connection(server: ServerThread) -> None:
+def test_an_http_1_0_listing_ends_with_the_connection(server: MemberThread) -> None:
     data = exchange(server.port, b"GET %b HTTP/1.0\r\nConnection: keep-alive\r\n\r\n" % TARGET)
     assert b"Transfer-Encoding" not in data.data
     assert b"keep-alive" not in data.data
@@ -82,7 +83,7 @@ def test_an_http_1_0_listing_ends_with_the_connection(server: ServerThread) -> N
     "target", [TARGET, b"/v2/raw/", b"/v2/raw/d000/", b"/v2/raw/d000/?after=0", b"/v2/keys/long"]
 )
 def test_an_http_1_0_client_gets_a_length_so_that_it_notices_a_cut(
-    server: ServerThread, target: bytes
+    server: MemberThread, target: bytes
 ) -> None:
     server.call(lambda: writes.set_(server.backend.tree, b"/1/long", value=b"<" * 5000, now_ns=0))
     reply = exchange(server.port, b"GET %b HTTP/1.0\r\n\r\n" % target)
@@ -91,7 +92,7 @@ def test_an_http_1_0_client_gets_a_length_so_that_it_notices_a_cut(
     assert not is_any_listing_open(server)
 
 
-def test_the_length_of_a_listing_holds_while_its_keys_change(server: ServerThread) -> None:
+def test_the_length_of_a_listing_holds_while_its_keys_change(server: MemberThread) -> None:
     tree, before = server.backend.tree, expected(server)
     changed = []
 
@@ -114,7 +115,7 @@ def test_the_length_of_a_listing_holds_while_its_keys_change(server: ServerThrea
 @pytest.mark.parametrize("overdue_s", [0, 0.5, 35])
 def test_a_key_that_is_about_to_expire_is_read_with_a_ttl(overdue_s: float) -> None:
     """SkyDNS takes a missing `ttl` for an hour, and reads a negative one as unsigned."""
-    with ServerThread() as server:
+    with ServerThread() as server:  # a fake, because the test replaces its clock
         tree, ends_ns = server.backend.tree, server.backend.now_ns() + 10**12
         server.call(server._ticker.cancel)
         server.backend.now_ns = lambda: ends_ns + int(overdue_s * 10**9)
@@ -126,13 +127,13 @@ def test_a_key_that_is_about_to_expire_is_read_with_a_ttl(overdue_s: float) -> N
             assert body.count(b'"ttl":1,') == body.count(b'"expiration"') > 0
 
 
-def test_a_half_closed_client_gets_the_whole_listing(server: ServerThread) -> None:
+def test_a_half_closed_client_gets_the_whole_listing(server: MemberThread) -> None:
     reply = exchange(server.port, request(target=TARGET, is_last=False), half_close=True)
     assert unchunked(reply.data)[1] == expected(server)
 
 
 def test_a_malformed_unread_body_closes_the_connection_after_the_listing(
-    server: ServerThread,
+    server: MemberThread,
 ) -> None:
     headers = b"Transfer-Encoding: chunked\r\n"
     data = request(b"GET", TARGET, headers, is_last=False) + b"zz\r\n"
@@ -142,7 +143,7 @@ def test_a_malformed_unread_body_closes_the_connection_after_the_listing(
 
 
 @pytest.mark.parametrize("version", [b"1.0", b"1.1"])
-def test_head_has_no_body(server: ServerThread, version: bytes) -> None:
+def test_head_has_no_body(server: MemberThread, version: bytes) -> None:
     data = exchange(
         server.port, b"HEAD %b HTTP/%b\r\nHost: a\r\nConnection: close\r\n\r\n" % (TARGET, version)
     )
@@ -152,7 +153,7 @@ def test_head_has_no_body(server: ServerThread, version: bytes) -> None:
     assert not is_any_listing_open(server)
 
 
-def test_a_slow_client_sees_one_index_and_blocks_no_other(server: ServerThread) -> None:
+def test_a_slow_client_sees_one_index_and_blocks_no_other(server: MemberThread) -> None:
     before = expected(server)
     with small_buffer(server.port) as sock:
         sock.sendall(request(target=TARGET))
@@ -175,7 +176,7 @@ def test_a_slow_client_sees_one_index_and_blocks_no_other(server: ServerThread) 
 
 
 def test_a_client_that_reads_more_slowly_than_keys_change_is_disconnected(
-    server: ServerThread, monkeypatch: pytest.MonkeyPatch
+    server: MemberThread, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(old_values, "OLD_BYTES_MAX", 100 * old_values.OLD_VALUE_BYTES)
     with small_buffer(server.port) as sock:
@@ -188,7 +189,7 @@ def test_a_client_that_reads_more_slowly_than_keys_change_is_disconnected(
     assert not is_any_listing_open(server)
 
 
-def test_a_disconnect_releases_the_listing(server: ServerThread) -> None:
+def test_a_disconnect_releases_the_listing(server: MemberThread) -> None:
     with small_buffer(server.port) as sock:
         sock.sendall(request(target=TARGET))
         sock.recv(2_000)
@@ -200,7 +201,7 @@ def test_a_disconnect_releases_the_listing(server: ServerThread) -> None:
     wait_until(lambda: not is_any_listing_open(server), DEADLINE_S, "the listing is closed")
 
 
-def test_stop_ends_a_listing_that_is_being_sent(server: ServerThread) -> None:
+def test_stop_ends_a_listing_that_is_being_sent(server: MemberThread) -> None:
     with small_buffer(server.port) as sock:
         sock.sendall(request(target=TARGET))
         sock.recv(2_000)
@@ -211,7 +212,7 @@ def test_stop_ends_a_listing_that_is_being_sent(server: ServerThread) -> None:
 
 
 def test_a_directory_that_is_removed_immediately_is_listed_as_it_was() -> None:
-    with ServerThread() as server:
+    with ServerThread() as server:  # a fake, because the test replaces its clock
         tree = server.backend.tree
 
         def now_and_remove() -> int:
@@ -233,7 +234,7 @@ def test_a_directory_that_is_removed_immediately_is_listed_as_it_was() -> None:
 
 
 def test_a_listing_in_progress_counts_as_one_request() -> None:
-    with ServerThread() as server:
+    with MemberThread() as server:
         server.call(lambda: fill(server))
         assert server.server is not None
         with small_buffer(server.port) as sock:
@@ -245,7 +246,7 @@ def test_a_listing_in_progress_counts_as_one_request() -> None:
 
 
 def test_listings_take_turns_and_stalled_readers_are_aborted(
-    server: ServerThread, monkeypatch: pytest.MonkeyPatch
+    server: MemberThread, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(memory_pool, "CHECK_S", 0.02)
     pool = server.call(lambda: server.backend.response_memory.large)
@@ -268,7 +269,7 @@ def test_listings_take_turns_and_stalled_readers_are_aborted(
 @pytest.mark.parametrize("count", [INLINE_LISTING_NODES_MAX, INLINE_LISTING_NODES_MAX + 1, 2_500])
 def test_each_parameter_has_the_same_effect_at_each_size(count: int) -> None:
     """Add each new parameter of a read here."""
-    with ServerThread() as server:
+    with ServerThread() as server:  # a fake, because the test replaces its clock
         tree, later_ns = server.backend.tree, server.backend.now_ns() + 10**12
         server.backend.now_ns = lambda: 0
         for name in (b"z/y/x", b"z/_hidden", b"_private/key"):
@@ -296,7 +297,7 @@ def test_a_listing_claims_more_memory_for_more_names(monkeypatch) -> None:
     monkeypatch.setattr(
         Grant, "claim", lambda grant, size, **how: sizes.append(size) or claim(grant, size, **how)
     )
-    with ServerThread() as server:
+    with MemberThread() as server:
         for path in [b"/1/a/%d" % one for one in range(2_000)] + [
             b"/1/b/%d" % one for one in range(3_000)
         ]:

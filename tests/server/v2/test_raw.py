@@ -7,17 +7,17 @@ import pytest
 
 from etcdpy.base.http_defaults import BODY_BYTES_MAX
 from tests.harness.raw_http import exchange, request
-from tests.http.server import ServerThread
 from tests.server.proxy.v2.serving import ProxyThread, url_of
 from tests.server.v2 import asking
 from tests.server.v2.asking import error_of
+from tests.server.v2.member_thread import MemberThread
 
 ALL_BYTES = bytes(range(256))
 
 
 @pytest.fixture
 def server():
-    with ServerThread() as thread:
+    with MemberThread() as thread:
         yield thread
         assert thread.errors == []
 

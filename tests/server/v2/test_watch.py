@@ -27,7 +27,7 @@ from etcdpy.tree.watch import Watcher
 from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import wait_until
 from tests.harness.raw_http import connect, exchange, put, read_all, read_response, request
-from tests.http.server import ServerThread
+from tests.server.v2.member_thread import MemberThread
 from tests.tree import writes
 
 
@@ -287,22 +287,22 @@ def test_an_event_is_rendered_once_for_many_watchers() -> None:
 
 
 @pytest.fixture
-def server() -> Iterator[ServerThread]:
-    with ServerThread() as one:
+def server() -> Iterator[MemberThread]:
+    with MemberThread() as one:
         yield one
         assert one.errors == []
 
 
-def watcher_count(server: ServerThread) -> int:
+def watcher_count(server: MemberThread) -> int:
     count: int = server.call(lambda: server.backend.tree.hub.count)
     return count
 
 
-def wait_for_watchers(server: ServerThread, count: int) -> None:
+def wait_for_watchers(server: MemberThread, count: int) -> None:
     wait_until(lambda: watcher_count(server) == count, DEADLINE_S, f"{count} watchers")
 
 
-def open_watch(server: ServerThread, query: bytes, *, is_last: bool = False) -> socket.socket:
+def open_watch(server: MemberThread, query: bytes, *, is_last: bool = False) -> socket.socket:
     """Return a connection whose watch has received its response head."""
     sock = connect(server.port)
     sock.sendall(request(target=b"/v2/keys/k?wait=true" + query, is_last=is_last))
@@ -314,11 +314,11 @@ def open_watch(server: ServerThread, query: bytes, *, is_last: bool = False) -> 
     return sock
 
 
-def write_key(server: ServerThread, value: bytes = b"1") -> None:
+def write_key(server: MemberThread, value: bytes = b"1") -> None:
     assert exchange(server.port, put(b"/v2/keys/k", b"value=" + value)).status in (200, 201)
 
 
-def test_a_connection_is_used_again_after_a_one_shot(server: ServerThread) -> None:
+def test_a_connection_is_used_again_after_a_one_shot(server: MemberThread) -> None:
     with open_watch(server, b"") as sock:
         for _ in range(3):
             write_key(server)
@@ -332,7 +332,7 @@ def test_a_connection_is_used_again_after_a_one_shot(server: ServerThread) -> No
                 pass
 
 
-def test_requests_pipelined_after_a_watch_are_answered_after_it(server: ServerThread) -> None:
+def test_requests_pipelined_after_a_watch_are_answered_after_it(server: MemberThread) -> None:
     with open_watch(server, b"") as sock:
         sock.sendall(request(target=b"/v2/keys/k"))
         write_key(server)
@@ -342,7 +342,7 @@ def test_requests_pipelined_after_a_watch_are_answered_after_it(server: ServerTh
 
 @pytest.mark.parametrize("query", [b"", b"&stream=true", b"&recursive=true"])
 def test_a_client_that_half_closes_gets_the_end_of_the_body(
-    server: ServerThread, query: bytes
+    server: MemberThread, query: bytes
 ) -> None:
     with open_watch(server, query) as sock:
         assert watcher_count(server) == 1
@@ -351,14 +351,14 @@ def test_a_client_that_half_closes_gets_the_end_of_the_body(
     assert watcher_count(server) == 0
 
 
-def test_a_watch_whose_client_has_half_closed_already_ends_at_once(server: ServerThread) -> None:
+def test_a_watch_whose_client_has_half_closed_already_ends_at_once(server: MemberThread) -> None:
     data = request(target=b"/v2/keys/k?wait=true", is_last=False)
     assert exchange(server.port, data, half_close=True).data.endswith(b"\r\n\r\n0\r\n\r\n")
     assert watcher_count(server) == 0
 
 
 @pytest.mark.parametrize("is_reset", [False, True])
-def test_the_watcher_of_a_vanished_client_is_removed(server: ServerThread, is_reset: bool) -> None:
+def test_the_watcher_of_a_vanished_client_is_removed(server: MemberThread, is_reset: bool) -> None:
     sock = open_watch(server, b"&stream=true")
     if is_reset:
         linger = b"\x01\x00\x00\x00\x00\x00\x00\x00"
@@ -367,7 +367,7 @@ def test_the_watcher_of_a_vanished_client_is_removed(server: ServerThread, is_re
     wait_for_watchers(server, 0)
 
 
-def test_http_1_0_watch_has_no_chunks_and_closes(server: ServerThread) -> None:
+def test_http_1_0_watch_has_no_chunks_and_closes(server: MemberThread) -> None:
     with connect(server.port) as sock:
         sock.sendall(b"GET /v2/keys/k?wait=true HTTP/1.0\r\nConnection: keep-alive\r\n\r\n")
         wait_for_watchers(server, 1)
@@ -379,7 +379,7 @@ def test_http_1_0_watch_has_no_chunks_and_closes(server: ServerThread) -> None:
 
 
 def test_an_unread_stream_holds_up_no_write_and_then_catches_up(
-    server: ServerThread,
+    server: MemberThread,
 ) -> None:
     with connect(server.port) as sock:
         sock.sendall(request(target=b"/v2/keys/k?wait=true&stream=true", is_last=False))
@@ -402,7 +402,7 @@ def test_an_unread_stream_holds_up_no_write_and_then_catches_up(
     assert indexes == list(range(indexes[0], indexes[0] + 401))
 
 
-def test_streams_that_resume_after_large_values_need_little_memory(server: ServerThread) -> None:
+def test_streams_that_resume_after_large_values_need_little_memory(server: MemberThread) -> None:
     with ExitStack() as stack:
         streams = [stack.enter_context(open_watch(server, b"&stream=true")) for _ in range(8)]
         for _ in range(130):
@@ -437,7 +437,7 @@ def drain(sock: socket.socket) -> bytes:
     return b"".join(parts)
 
 
-def test_stopping_aborts_a_watch_without_its_last_chunk(server: ServerThread) -> None:
+def test_stopping_aborts_a_watch_without_its_last_chunk(server: MemberThread) -> None:
     with (
         open_watch(server, b"") as one_shot,
         open_watch(server, b"&stream=true") as stream,
@@ -448,7 +448,7 @@ def test_stopping_aborts_a_watch_without_its_last_chunk(server: ServerThread) ->
             assert read_all(sock) == b""
 
 
-def test_an_outdated_index_is_an_ordinary_error(server: ServerThread) -> None:
+def test_an_outdated_index_is_an_ordinary_error(server: MemberThread) -> None:
     tree = server.backend.tree
     server.call(lambda: [writes.set_(tree, b"/1/k", value=b"", now_ns=0) for _ in range(1001)])
     reply = exchange(server.port, request(target=b"/v2/keys/k?wait=true&waitIndex=1"))

@@ -20,6 +20,7 @@ from tests.harness.process import wait_until
 from tests.harness.raw_http import Reply, connect, exchange, read_all, request
 from tests.http.backend import TreeBackend
 from tests.http.server import ServerThread
+from tests.server.v2.member_thread import MemberThread
 from tests.tree import writes
 
 ROOT = b"Authorization: Basic %b\r\n" % b64encode(b"root:pw")
@@ -28,14 +29,14 @@ EXPECT = b"Expect: 100-continue\r\n"
 
 
 @pytest.fixture
-def server() -> Iterator[ServerThread]:
-    with ServerThread() as one:
+def server() -> Iterator[MemberThread]:
+    with MemberThread() as one:
         yield one
         assert one.errors == []
 
 
 def ask(
-    server: ServerThread,
+    server: MemberThread | ServerThread,
     method: bytes,
     path: bytes,
     headers: bytes = b"",
@@ -44,7 +45,7 @@ def ask(
     return exchange(server.port, request(method, b"/v2/auth" + path, headers, body))
 
 
-def enable(server: ServerThread) -> None:
+def enable(server: MemberThread) -> None:
     body = json.dumps({"user": "root", "password": "pw"}).encode()
     assert ask(server, b"PUT", b"/users/root", b"", body).status == 201
     assert ask(server, b"PUT", b"/enable").status == 200
@@ -61,7 +62,7 @@ def enable(server: ServerThread) -> None:
     ],
 )
 def test_the_body_of_an_unauthorized_request_is_not_read(
-    server: ServerThread, path: bytes, status: int, has_id: bool
+    server: MemberThread, path: bytes, status: int, has_id: bool
 ) -> None:
     enable(server)
     reply = ask(server, b"PUT", path, EXPECT, b"{}")
@@ -69,7 +70,7 @@ def test_the_body_of_an_unauthorized_request_is_not_read(
     assert (ID_LINE in reply.data) is has_id
 
 
-def test_an_authorized_client_is_sent_100_continue(server: ServerThread) -> None:
+def test_an_authorized_client_is_sent_100_continue(server: MemberThread) -> None:
     enable(server)
     reply = ask(server, b"PUT", b"/roles/r", ROOT + EXPECT, b'{"role":"r"}')
     assert reply.data.startswith(b"HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 201 Created\r\n")
@@ -77,7 +78,7 @@ def test_an_authorized_client_is_sent_100_continue(server: ServerThread) -> None
 
 
 @pytest.mark.parametrize("kind", ["user", "role"])
-def test_the_body_size_is_limited(server: ServerThread, kind: str) -> None:
+def test_the_body_size_is_limited(server: MemberThread, kind: str) -> None:
     path = f"/{kind}s/x".encode()
     body = json.dumps({kind: "x", "password": "p", "other": ""}).encode()
     filled = body[:-2] + b"v" * (AUTH_BODY_BYTES_MAX - len(body)) + b'"}'
@@ -86,13 +87,13 @@ def test_the_body_size_is_limited(server: ServerThread, kind: str) -> None:
     assert (reply.status, reply.body) == (400, b'{"message":"http: request body too large"}')
 
 
-def test_a_truncated_body_is_invalid_json(server: ServerThread) -> None:
+def test_a_truncated_body_is_invalid_json(server: MemberThread) -> None:
     data = request(b"PUT", b"/v2/auth/users/a", b"", b'{"user":"a","password":"p"}')[:-5]
     reply = exchange(server.port, data, half_close=True)
     assert (reply.status, reply.body) == (400, b'{"message":"Invalid JSON in request body."}')
 
 
-def test_other_responses_include_the_cluster_id(server: ServerThread) -> None:
+def test_other_responses_include_the_cluster_id(server: MemberThread) -> None:
     for method, path, status in (
         (b"GET", b"/users", 200),
         (b"GET", b"/users?x=%zz", 500),
@@ -107,7 +108,7 @@ def test_other_responses_include_the_cluster_id(server: ServerThread) -> None:
         assert b"Content-Type: application/json\r\n" in reply.data
 
 
-def test_a_success_without_a_message_has_an_empty_body(server: ServerThread) -> None:
+def test_a_success_without_a_message_has_an_empty_body(server: MemberThread) -> None:
     enable(server)
     reply = ask(server, b"DELETE", b"/enable", ROOT)
     assert reply.body == b""
@@ -115,18 +116,20 @@ def test_a_success_without_a_message_has_an_empty_body(server: ServerThread) -> 
 
 
 def test_a_cluster_failure_is_an_internal_error(
-    server: ServerThread, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     def fail(backend: TreeBackend, command: object) -> None:
         raise EtcdError(RAFT_INTERNAL, b"etcdserver: request timed out")
 
     monkeypatch.setattr(TreeBackend, "propose", fail)
-    reply = ask(server, b"PUT", b"/roles/r", b"", b'{"role":"r"}')
+    with ServerThread() as server:  # a fake, whose proposals can be made to fail
+        reply = ask(server, b"PUT", b"/roles/r", b"", b'{"role":"r"}')
+    assert server.errors == []
     assert (reply.status, reply.body) == (500, b'{"message":"Internal Server Error"}')
     assert "got unexpected response error (etcdserver: request timed out)" in caplog.messages
 
 
-def test_the_first_of_several_headers_counts(server: ServerThread) -> None:
+def test_the_first_of_several_headers_counts(server: MemberThread) -> None:
     enable(server)
     wrong = b"Authorization: Basic %b\r\n" % b64encode(b"root:px")
     assert ask(server, b"GET", b"/users", ROOT + wrong).status == 200
@@ -138,13 +141,13 @@ def test_the_first_of_several_headers_counts(server: ServerThread) -> None:
     "path",
     [b"/v2//auth/users", b"/v2/auth/./users", b"/v2/auth/roles/../users", b"/v2/auth//users/"],
 )
-def test_an_unclean_path_does_not_bypass_authorization(server: ServerThread, path: bytes) -> None:
+def test_an_unclean_path_does_not_bypass_authorization(server: MemberThread, path: bytes) -> None:
     enable(server)
     for method in (b"GET", b"PUT", b"DELETE"):
         assert exchange(server.port, request(method, path)).status == 301
 
 
-def test_a_watch_stays_open_after_its_user_is_deleted(server: ServerThread) -> None:
+def test_a_watch_stays_open_after_its_user_is_deleted(server: MemberThread) -> None:
     """As in etcd, permissions are checked only when a request arrives."""
     enable(server)
     assert ask(server, b"DELETE", b"/roles/guest", ROOT).status == 200
@@ -160,7 +163,7 @@ def test_a_watch_stays_open_after_its_user_is_deleted(server: ServerThread) -> N
         assert b'"action":"set"' in read_all(watch)
 
 
-def test_a_read_is_authorized_again_after_its_wait(server: ServerThread) -> None:
+def test_a_read_is_authorized_again_after_its_wait(server: MemberThread) -> None:
     enable(server)
     tree = server.backend.tree
     with connect(server.port) as guest:
@@ -175,7 +178,7 @@ def test_a_read_is_authorized_again_after_its_wait(server: ServerThread) -> None
     ("permitted", "statuses"), [("/d/*", [200, 200, 401]), ("/d/", [401, 401, 401])]
 )
 def test_a_raw_listing_needs_the_permission_of_a_recursive_read(
-    server: ServerThread, permitted: str, statuses: list[int]
+    server: MemberThread, permitted: str, statuses: list[int]
 ) -> None:
     role = {"role": "r", "permissions": {"kv": {"read": [permitted], "write": []}}}
     user = {"user": "u", "password": "pw", "roles": ["r"]}
@@ -194,7 +197,7 @@ def test_a_raw_listing_needs_the_permission_of_a_recursive_read(
 
 @pytest.mark.parametrize(("kind", "built_in_count"), [(b"user", 0), (b"role", 1)])
 def test_auth_listings_can_exceed_the_inline_limit_of_key_listings(
-    server: ServerThread, kind: bytes, built_in_count: int
+    server: MemberThread, kind: bytes, built_in_count: int
 ) -> None:
     count = INLINE_LISTING_NODES_MAX + 1
     for number in range(count):
@@ -207,18 +210,18 @@ def test_auth_listings_can_exceed_the_inline_limit_of_key_listings(
 
 @pytest.mark.parametrize("is_enabled", [False, True])
 def test_any_client_learns_whether_v3_authentication_is_on(
-    server: ServerThread, is_enabled: bool
+    server: MemberThread, is_enabled: bool
 ) -> None:
     server.backend.authorizer.v3_root = SimpleNamespace(is_enabled=lambda: is_enabled)
     assert json.loads(ask(server, b"GET", b"/v3").body) == {"enabled": is_enabled}
 
 
-def test_root_cannot_be_deleted_while_authentication_is_on(server: ServerThread) -> None:
+def test_root_cannot_be_deleted_while_authentication_is_on(server: MemberThread) -> None:
     enable(server)
     assert ask(server, b"DELETE", b"/users/root", ROOT).status == 403
     assert ask(server, b"GET", b"/users/root", ROOT).status == 200
 
 
 @pytest.mark.parametrize("path", [b"/users", b"/roles"])
-def test_a_list_with_a_malformed_query_fails_as_in_etcd(server: ServerThread, path: bytes) -> None:
+def test_a_list_with_a_malformed_query_fails_as_in_etcd(server: MemberThread, path: bytes) -> None:
     assert ask(server, b"GET", path + b"?a=%zz").status == 500
