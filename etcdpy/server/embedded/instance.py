@@ -9,6 +9,7 @@ import asyncio
 import fcntl
 import logging
 import os
+import re
 import threading
 import time
 from collections.abc import Callable, Coroutine
@@ -49,6 +50,9 @@ from etcdpy.store.directory.layout import Layout
 log = logging.getLogger("etcdpy.embed")
 
 _T = TypeVar("_T")
+
+#: Only members on this machine, which have the same clock, can reach such a peer URL.
+_LOCAL_URL = re.compile(r"unixs?:|https?://(localhost|127\.[\d.]+|\[::1\]):")
 
 
 class Stage(IntEnum):
@@ -314,7 +318,8 @@ class Instance(Host):
         """Start the member, and stop it on request or on removal. Raises: FatalError."""
         self.member = member
         self.plan.conditions.apply_to(member)
-        member.replica.ttl_clock.is_shared = self.plan.is_in_cluster
+        urls = self.plan.config.initial_advertise_peer_urls
+        member.replica.ttl_clock.is_shared = all(map(_LOCAL_URL.match, urls))
         try:
             await self._serve_until_stopped(member, listeners)
         finally:
