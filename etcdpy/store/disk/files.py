@@ -20,6 +20,7 @@ from etcdpy.base.go.os_errors import reason_of
 from etcdpy.base.system.durability import fdatasync, fsync
 from etcdpy.consensus.interfaces import Flusher
 from etcdpy.store.disk.flusher import KernelFlusher
+from etcdpy.store.disk.page_cache import read_without_waiting
 
 DIRECTORY_MODE = 0o700  # as in etcd: only the owner has access
 FILE_MODE = 0o600
@@ -140,15 +141,12 @@ class OsFiles:
         return data
 
     def read_cached(self, handle: int, offset: int, length: int) -> bytes | bytearray | None:
-        if not (hasattr(os, "preadv") and hasattr(os, "RWF_NOWAIT")):
-            # Block instead: returning None would make the caller retry forever.
-            return self.read(handle, offset, length)
         data = bytearray(length)
         try:
-            count = os.preadv(handle, [data], offset, os.RWF_NOWAIT)
+            count = read_without_waiting(handle, data, offset)
         except BlockingIOError:
             return None
-        except NotImplementedError:  # the system lacks preadv2
+        except NotImplementedError:  # block, because None would make the caller retry forever
             return self.read(handle, offset, length)
         except OSError as error:
             if error.errno != errno.EOPNOTSUPP:

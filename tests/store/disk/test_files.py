@@ -2,6 +2,7 @@
 
 import errno
 import os
+import platform
 import subprocess
 import sys
 from pathlib import Path
@@ -198,6 +199,20 @@ def test_a_cached_read_never_blocks(
     if error is None:
         assert files.read_cached(handle, 3, 3) is None
     files.close(handle)
+
+
+@pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="needs glibc")
+def test_a_python_without_the_flag_does_not_block_either(tmp_path, monkeypatch) -> None:
+    """An empty eventfd stands for a page that is only on disk, which no test can arrange."""
+    monkeypatch.delattr(os, "RWF_NOWAIT", raising=False)
+    files, empty = OsFiles(), os.eventfd(0)
+    handle = files.create(str(tmp_path / "file"))
+    files.write(handle, 1 << 32, b"abcde")
+    assert files.read_cached(handle, (1 << 32) + 1, 3) == b"bcd"
+    assert files.read_cached(handle, 0, 0) == b""
+    assert files.read_cached(empty, -1, 8) is None
+    files.close(handle)
+    files.close(empty)
 
 
 def test_a_failed_read_raises_an_error(tmp_path: Path) -> None:
