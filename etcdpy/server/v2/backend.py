@@ -1,4 +1,7 @@
-"""The interfaces through which the v2 handlers access a member. Tests provide a small fake."""
+"""The interfaces through which the v2 handlers access a member.
+
+`member_backend.V2Backend` implements `Backend`. Tests provide a small fake.
+"""
 
 from collections.abc import Collection, Mapping
 from typing import Any, NamedTuple, Protocol

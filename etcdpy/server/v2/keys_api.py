@@ -133,7 +133,7 @@ class KeysApi:
         return pending is None
 
     async def _run_checked(self, plan: Plan, pending: PendingCheck, exchange: Exchange) -> None:
-        """Execute the plan once the caller's password has been checked."""
+        """Execute the plan once the password has been checked, unless the client has left."""
         try:
             await pending()
         except EtcdError as error:

@@ -78,7 +78,10 @@ class KeysResponses:
     def fail(
         self, error: EtcdError, exchange: Exchange, method: str, *, is_left_behind: bool = False
     ) -> None:
-        """Respond with an error, and count the failure under `method`."""
+        """Respond with an error, and count the failure under `method`.
+
+        With `is_left_behind`, `turn_away` sends it, so that the client tries another member.
+        """
         if len(error.cause) <= INLINE_VALUE_BYTES_MAX:
             self._fail(error, exchange, method, is_left_behind, render_error(error))
         else:  # a failed comparison quotes the value
