@@ -1,5 +1,6 @@
 """`etcdpy install`: installs a machine's folder as a systemd service."""
 
+import grp
 import os
 import pwd
 import shutil
@@ -119,7 +120,7 @@ def _find_or_add_user() -> pwd.struct_passwd:
 
 def _warn_of_unreadable(paths: Iterable[str], user: pwd.struct_passwd) -> None:
     """This is no error, because an edited unit may give the member further groups."""
-    groups = os.getgrouplist(_USER, user.pw_gid)
+    groups = [group.gr_gid for group in grp.getgrall() if _USER in group.gr_mem]
     for path in filter(os.path.exists, paths):
         command = ["test", "-r", path]
         if subprocess.call(command, user=user.pw_uid, group=user.pw_gid, extra_groups=groups):
