@@ -2,6 +2,7 @@
 
 import re
 import shutil
+import subprocess
 import threading
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
@@ -14,10 +15,9 @@ from tests.harness.cluster import UNANSWERED, Cluster
 from tests.harness.deadlines import DEADLINE_S
 from tests.harness.nginx import NGINX
 from tests.harness.ports import free_port
-from tests.harness.process import ROOT, Kind, Member, wait_until
+from tests.harness.process import ROOT, Kind, Member, tied_to_parent, wait_until
 from tests.harness.releases import PREVIOUS, unpack_release
 from tests.harness.secure import Files, SecureCluster
-from tests.harness.templates import spawn
 from tests.integration.upgrades import restart_with
 
 
@@ -59,7 +59,8 @@ def start_nginx(cluster: Cluster, stack: ExitStack) -> None:
         own = location.replace(":2380", f":{member.peer_port}")
         servers += f"server {{ listen 127.0.0.1:{member.proxy_port}; {own} }}"
     path.write_text(NGINX.format(directory=cluster.directory, server=servers))
-    process = stack.enter_context(spawn([program, "-e", "stderr", "-c", str(path)]))
+    command = tied_to_parent([program, "-e", "stderr", "-c", str(path)])
+    process = stack.enter_context(subprocess.Popen(command))
     stack.callback(process.kill)
 
 
