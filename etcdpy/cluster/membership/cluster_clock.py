@@ -85,20 +85,25 @@ class ClusterClock:
         """Return the earliest and the latest time that the median may be."""
         # If our clock has jumped since a reading, it may be wrong now. Or this machine was frozen,
         # steady clock included, and the reading is outdated. Only the next pong can tell.
-        clocks = {self._transport.identity.member_id: (now_ns, now_ns)}
+        clocks = {self._transport.identity.member_id: [now_ns]}
         for member_id, reading in self._readings.items():
             peer_ns = now_ns - own_ns + reading.peer_ns
-            is_valid = _agree(self._valid_at[member_id], own_ns)
-            clocks[member_id] = peer_ns, peer_ns if is_valid else now_ns
+            clocks[member_id], jump_ns = [peer_ns], own_ns - self._valid_at[member_id]
+            if not _agree(jump_ns, 0) and not _agree(peer_ns, now_ns):  # the latter is a correction
+                # After a freeze, our clock is either right or as wrong as it was before.
+                clocks[member_id] += now_ns, peer_ns + jump_ns
         known = (clocks[voter] for voter in self._status.conf.voters if voter in clocks)
         votes = [vote for vote in known if vote[0] >= RELEASED_NS]
         if not votes:
             return self._local.now_ns(), self._local.now_ns()
         low, high = (len(votes) - 1) // 2, len(votes) // 2
         # The leader may know a clock that breaks our tie, and the log shows its time.
-        likely_ns = max(sorted(votes)[low][0], self._tree.expiry.outages.synced_ns)
-        earliest_ns = max(sorted(map(min, votes))[low], RELEASED_NS)
-        return earliest_ns, min(sorted(map(max, votes))[high], likely_ns + DOUBT_NS_MAX)
+        synced_ns = self._tree.expiry.outages.synced_ns
+        likely_ns = max(sorted(votes)[low][0], synced_ns)
+        latest_ns = min(sorted(map(max, votes))[high], likely_ns + DOUBT_NS_MAX)
+        # If doubt set the log's time back, its return would count as an outage of that length.
+        floor_ns = max(min(synced_ns, latest_ns), RELEASED_NS)
+        return max(sorted(map(min, votes))[low], floor_ns), latest_ns
 
 
 def _agree(one_ns: int, other_ns: int) -> bool:

@@ -92,7 +92,20 @@ def test_a_frozen_machine_does_not_trust_its_old_readings():
 def test_the_log_keeps_a_tie_from_starting_a_ttl_before_the_leaders_time():
     machines = Machines(0, -YEAR, 0, silent=[2])
     machines.tree.expiry.outages.synced_ns = machines.true_ns
-    assert machines.ping(silent=[2]) == (0, -YEAR)
+    assert machines.ping(silent=[2], after_s=5) == (0, -5)
+
+
+def test_a_wrong_clock_that_was_frozen_starts_no_ttl_early():
+    machines = Machines(-HOUR, 0, 0)
+    machines.true_ns += 15 * S
+    assert machines.read()[0] == 0
+
+
+@pytest.mark.parametrize("error", [HOUR, -HOUR, EPOCH])
+def test_the_correction_of_a_clock_causes_no_doubt(error):
+    machines = Machines(error, 0, 0)
+    machines.errors[0] = 0
+    assert machines.read() == (0, 0)
 
 
 def test_the_first_pong_counts_at_once():
