@@ -1,6 +1,7 @@
 """Runs whole members in the simulator.
 
 python -m tests.simulation.whole --seeds 1000          seeds 0 to 999
+python -m tests.simulation.whole --seeds 200 --clocks  the first 200 seeds with clock faults
 python -m tests.simulation.whole --time 600            as many seeds as fit into ten minutes
 python -m tests.simulation.whole --enumerate           every state and start order of three members
 python -m tests.simulation.whole 42 --trace            one seed, with the logs of all members
@@ -14,7 +15,7 @@ import random
 import sys
 import tempfile
 from collections import Counter
-from itertools import chain, count, takewhile, zip_longest
+from itertools import chain, count, islice, takewhile, zip_longest
 from pathlib import Path
 from time import perf_counter
 
@@ -59,6 +60,7 @@ def _parse_arguments() -> argparse.Namespace:
     parser.add_argument("names", nargs="*", help="the seeds and cases to run")
     parser.add_argument("--seeds", type=int, help="how many seeds, and at most as many cases")
     parser.add_argument("--first", type=int, default=0, help="the first of them")
+    parser.add_argument("--clocks", action="store_true", help="only seeds with clock faults")
     parser.add_argument("--enumerate", action="store_true", help="run the cases, between seeds")
     parser.add_argument("--time", type=float, default=float("inf"), help="start no run after it")
     parser.add_argument("--processes", type=int, default=1, help="how many runs at a time")
@@ -74,10 +76,11 @@ def _list_names(options: argparse.Namespace):
     cases = scenarios.list_cases() if options.enumerate else []
     random.Random(options.first).shuffle(cases)  # so that a limit leaves a fair sample
     cases = cases[: options.seeds]
-    if options.seeds is None and options.time < float("inf"):
-        seeds = count(options.first)
-    else:
-        seeds = range(options.first, options.first + (options.seeds or (0 if cases else 20)))
+    seeds = count(options.first)
+    if options.clocks:
+        seeds = filter(runner.has_clock_faults, seeds)
+    if options.seeds is not None or options.time == float("inf"):
+        seeds = islice(seeds, options.seeds or (0 if cases else 20))
     return filter(None, chain.from_iterable(zip_longest(map(str, seeds), cases)))
 
 

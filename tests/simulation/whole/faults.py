@@ -39,11 +39,18 @@ async def power_cut(_world: World, node: Node):
 
 
 @asynccontextmanager
-async def pause(_world: World, node: Node):
-    process = node.process
+async def pause(_world: World, node: Node, *, is_frozen: bool = False):
+    process, began_s = node.process, KERNEL.now
     process.pause()
     yield
+    if (is_frozen or node.is_frozen_by_pause) and node.process is process:
+        node.machine.frozen_s += KERNEL.now - began_s
     process.resume()
+
+
+def freeze(world: World, node: Node):
+    """As in a paused VM, the steady clock stops too. The wall clock then catches up at once."""
+    return pause(world, node, is_frozen=True)
 
 
 @asynccontextmanager

@@ -32,6 +32,7 @@ class Node:
         self.password = ""  # with which the client logs in as root
         self._tokens: dict[Process | None, str] = {}  # a restart ends a login
         self.exit_count = 0  # the times that it has ended by itself
+        self.is_frozen_by_pause = False  # whether a pause also stops its steady clock
         self._is_supervised = False
         self._restart_s = RESTART_S[0]
         self._last_words: list[str] = []

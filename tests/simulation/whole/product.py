@@ -15,6 +15,7 @@ PROMOTE_AFTER_S = 3
 EVICT_AFTER_S = 40
 #: What each member reports, in place of the memory of the real process.
 RESIDENT_BYTES = 1 << 20
+_stamp_observers = []
 
 
 class _Handler(logging.Handler):
@@ -38,6 +39,7 @@ def load() -> None:
     import_module("etcdpy.server.member.preload").load("aiohttp.web")
     _detach_from_real_process()
     _shorten_limits()
+    _observe_stamps()
 
 
 def run(arguments: list[str]) -> int:
@@ -127,8 +129,11 @@ def limit_memory(limit_bytes: int) -> None:
 
 
 @contextmanager
-def observing_tree(on_event, on_sync):
-    """Report each v2 event, and then the time and kind of each SYNC, that any member applies."""
+def observing_tree(on_event, on_sync, on_stamp):
+    """Report each v2 event, and then the time and kind of each SYNC, that any member applies.
+
+    Each reading of the cluster's time passes through `on_stamp`, with the number of voters.
+    """
     from etcdpy.tree.tree import Tree
 
     publish, expire = Tree._publish, Tree.expire
@@ -139,12 +144,31 @@ def observing_tree(on_event, on_sync):
 
     def observed_expire(tree, now_ns, limit, spares_renewed):
         events = expire(tree, now_ns, limit, spares_renewed)
-        on_sync(now_ns / 1e9, spares_renewed)
+        on_sync(now_ns, spares_renewed)
         return events
 
     Tree._publish, Tree.expire = observed_publish, observed_expire
+    _stamp_observers.append(on_stamp)
     yield
+    _stamp_observers.remove(on_stamp)
     Tree._publish, Tree.expire = publish, expire
+
+
+def _observe_stamps() -> None:
+    """A member binds these methods at its start, so they cannot be replaced later."""
+    from etcdpy.cluster.membership.cluster_clock import ClusterClock
+
+    def observe(read):
+        def observed(clock) -> int:
+            stamp_ns = read(clock)
+            for on_stamp in _stamp_observers:
+                stamp_ns = on_stamp(stamp_ns, len(clock._status.conf.voters))
+            return stamp_ns
+
+        return observed
+
+    ClusterClock.now_ns = observe(ClusterClock.now_ns)
+    ClusterClock.passed_ns = observe(ClusterClock.passed_ns)
 
 
 def _detach_from_real_process() -> None:

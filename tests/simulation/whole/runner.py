@@ -15,7 +15,7 @@ from pathlib import Path
 from time import process_time
 from typing import NamedTuple
 
-from tests.simulation.whole import directed, past, product, scenarios, stalls
+from tests.simulation.whole import directed, past, product, scenarios, stalls, v2_clients
 from tests.simulation.whole.system import install
 from tests.simulation.whole.system.kernel import BOOT_S, KERNEL, Machine, Process
 from tests.simulation.whole.violation import ViolationError, fail
@@ -80,6 +80,15 @@ def _run_in_child(name: str, directory: Path, *, coverage=None, is_traced: bool 
     _exit(0)
 
 
+def _find_kind(seed: int):
+    repairs = past if seed % 4 < 2 else scenarios
+    return repairs if seed % 3 else stalls
+
+
+def has_clock_faults(seed: int) -> bool:
+    return _find_kind(seed) is not past and v2_clients.plans_clock_faults(seed)
+
+
 def _run(name: str, is_traced: bool) -> Result:
     seed = int(name) if name.isdigit() else int(hashlib.sha256(name.encode()).hexdigest()[:8], 16)
     digest, counts, directory = hashlib.sha256(), {}, f"{Path.cwd()}/"
@@ -95,8 +104,7 @@ def _run(name: str, is_traced: bool) -> Result:
     def main() -> int:
         if name.isdigit():
             os.environ.setdefault("ETCDPY_PEER_WEBSOCKET", "false" if seed % 5 == 4 else "")
-            repairs = past if seed % 4 < 2 else scenarios
-            scenario = (repairs if seed % 3 else stalls).run_seed(seed)
+            scenario = _find_kind(seed).run_seed(seed)
         else:
             scenario = scenarios.run_case(name, seed) if ":" in name else directed.find(name)(seed)
         with asyncio.Runner(loop_factory=install.Loop) as runner:

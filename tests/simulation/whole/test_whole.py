@@ -162,6 +162,21 @@ def test_the_checker_notices_wrong_v2_watches_and_ttls(violation):
     assert violation in run.stdout, run
 
 
+def test_the_checker_notices_members_that_trust_their_own_clocks():
+    defect = (  # as in 0.6.0
+        "from etcdpy.cluster.membership.cluster_clock import ClusterClock;"
+        " ClusterClock.is_shared = property(lambda _: True, lambda *_: None)"
+    )
+    violations = {
+        "clocks.a_follower_falls_behind": "before its expiration",
+        "clocks.the_leader_jumps_ahead": "before its expiration",
+        "clocks.a_follower_jumps_ahead": "overdue",
+    }
+    run = simulate(*violations, program=("-c", BROKEN.format(defect)))
+    for name, violation in violations.items():
+        assert re.search(f"{name} FAILED: .* s {violation}", run.stdout), run
+
+
 @pytest.mark.parametrize("violation", AFTER_DEFECTS)
 def test_the_checker_notices_a_wrong_read_with_after(violation):
     imports = "from etcdpy.server.v2 import keys_api, listing_body, waiting"

@@ -8,11 +8,12 @@
 import asyncio
 import json
 import random
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager, nullcontext, suppress
 from itertools import count, cycle
 from urllib.parse import urlencode
 
 from tests.simulation.whole import product
+from tests.simulation.whole.clocks import Clocks
 from tests.simulation.whole.node import Node, request_head, wait_until
 from tests.simulation.whole.v2_followers import WAIT_S, Follower, expect_current, raw
 from tests.simulation.whole.v2_record import SLACK_S, TTL_S, Change, Record
@@ -131,16 +132,17 @@ class Watch:
 class Clients:
     def __init__(self, world: World, chance: random.Random, history_count: int):
         self.world, self.chance, self.history_count = world, chance, history_count
-        self.record = Record()
+        self.clocks = Clocks(world)
+        self.record = Record(self.clocks)
         self.is_calm = False  # the faults have ended, so a watch stays where it is
         self._writers: list[asyncio.Task] = []
 
     @asynccontextmanager
-    async def running(self):
+    async def running(self, clock_chance: random.Random | None):
         """There must be one history meanwhile, and no fault at the end."""
         world, record = self.world, self.record
         world.note("v2 clients", f"with a history of {self.history_count}")
-        with product.observing_tree(record.on_event, record.on_sync):
+        with product.observing_tree(record.on_event, record.on_sync, self.clocks.on_stamp):
             await put(world, "/ttl/first", value="once", ttl=TTL_S)
             await wait_until(lambda: record.is_sparing, TTL_S)
             if not record.is_sparing:
@@ -157,20 +159,24 @@ class Clients:
             ]
             watching = [world.spawn(one.run()) for one in (*watches, *followers)]
             self._writers = [*map(world.spawn, (self._write(), self._hold(), self._hold_briefly()))]
-            yield
+            async with self.clocks.misbehaving(clock_chance) if clock_chance else nullcontext():
+                yield
             await self._finish(watches)
             await self._finish_following(followers)
             for task in watching:
                 task.cancel()
         world.counts["v2 keys renewed after their expiration"] += record.spared_count
+        world.counts["v2 TTLs started late in doubt"] += record.late_start_count
+        world.counts["v2 TTLs started early after a hidden freeze"] += record.early_start_count
+        world.counts["v2 SYNCs held back in doubt"] += record.held_sync_count
 
     async def _finish(self, watches: list[Watch]) -> None:
         self.is_calm = True
         for task in self._writers:
             task.cancel()
-        await wait_until(lambda: not self.record.expiring, 2 * (TTL_S + SLACK_S))
-        if self.record.expiring:
-            fail(f"the abandoned {[*self.record.expiring]} have not expired")
+        await wait_until(lambda: not self.record.find_due(), 2 * (TTL_S + SLACK_S))
+        if due := self.record.find_due():
+            fail(f"the abandoned {due} have not expired")
         for key in ("/quiet", "/absent/a", "/busy/a"):
             await put(self.world, key, value="last")
         await wait_until(lambda: not any(watch.find_next() for watch in watches), PATIENCE_S)
@@ -222,8 +228,17 @@ def plan_clients(world: World, seed: int):
 
     The other seeds keep their idle disks: while a key has a TTL, the leader writes twice a second.
     """
-    chance = random.Random(f"v2 {seed}")
-    if chance.random() < 0.5:
+    if (chance := _draw("v2", seed)) is None:
         return None
     product.shorten_history(history_count := chance.choice((5, 20, 20, 1000)))
-    return Clients(world, chance, history_count).running()
+    return Clients(world, chance, history_count).running(_draw("wrong clock", seed))
+
+
+def plans_clock_faults(seed: int) -> bool:
+    return bool(_draw("v2", seed) and _draw("wrong clock", seed))
+
+
+def _draw(feature: str, seed: int) -> random.Random | None:
+    """Return the feature's own random stream for half of the seeds."""
+    chance = random.Random(f"{feature} {seed}")
+    return None if chance.random() < 0.5 else chance

@@ -43,7 +43,7 @@ class Loop(asyncio.SelectorEventLoop):
     def __init__(self):
         super().__init__(Selector())
         self.set_task_factory(lambda loop, work, **options: Task(work, loop=loop, **options))
-        self.time = KERNEL.clock
+        self.time = KERNEL.steady_clock
 
     def create_future(self):
         return Future(loop=self)
@@ -84,15 +84,19 @@ def _make_salt(_rounds: int = 0, prefix: bytes = b"2b") -> bytes:
     return b"$%b$04$%b." % (prefix, KERNEL.random.randbytes(11).hex()[:21].encode())
 
 
+def _find_epoch_s() -> float:
+    return EPOCH_S + (current_process().machine.clock_error_s if KERNEL.thread else 0.0)
+
+
 def replace_clocks_and_threads() -> None:
     """Call this before the programs are imported, because they may bind these names."""
     for name in ("monotonic", "perf_counter", "thread_time"):
-        setattr(time, name, KERNEL.clock)
-        setattr(time, f"{name}_ns", lambda: int(KERNEL.clock() * 1e9))
+        setattr(time, name, KERNEL.steady_clock)
+        setattr(time, f"{name}_ns", lambda: int(KERNEL.steady_clock() * 1e9))
     time.process_time = lambda: 0.0
-    time.time = lambda: EPOCH_S + KERNEL.clock()
-    time.time_ns = lambda: EPOCH_S * 10**9 + int(KERNEL.clock() * 1e9)
-    time.clock_gettime = lambda _: KERNEL.clock()
+    time.time = lambda: _find_epoch_s() + KERNEL.clock()
+    time.time_ns = lambda: int(_find_epoch_s() * 1e9) + int(KERNEL.clock() * 1e9)
+    time.clock_gettime = lambda _: KERNEL.steady_clock()
     time.clock_gettime_ns = lambda _: time.monotonic_ns()
     time.sleep = KERNEL.sleep
     os.urandom = random._urandom = KERNEL.random.randbytes

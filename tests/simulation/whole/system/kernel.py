@@ -31,6 +31,10 @@ class Kernel:
         self.now += CLOCK_READ_S
         return self.now
 
+    def steady_clock(self) -> float:
+        """Return the current machine's time, without that for which it was frozen."""
+        return self.clock() - (self.thread.process.machine.frozen_s if self.thread else 0.0)
+
     def at(self, time_s: float, action: Callable, *arguments) -> None:
         heapq.heappush(self._events, (time_s, next(self._order), action, arguments))
 
@@ -98,6 +102,9 @@ class Machine:
         self.name = name
         self.disk = disk
         self.is_on = True
+        self.clock_error_s = 0.0  # how far its wall clock is ahead
+        self.jump_count = 0  # how often that clock was set
+        self.frozen_s = 0.0
         self.listeners = {}  # by port
         self.processes: list[Process] = []
         self.move_to(ip)
