@@ -259,4 +259,12 @@ async def finish(world: World) -> None:
         await world.ledger.read(node, with_values=True)
     await asyncio.sleep(3.0)  # in which a repaired member deletes its old files
     world.ledger.check_copies()
-    await expect_check(world)
+    await expect_check(world, "critical split" if await _is_split_by_force(world) else "ok")
+
+
+async def _is_split_by_force(world: World) -> bool:
+    """Two members that a person has each forced or recovered can both serve, without complaints."""
+    if world.counts["--force-new-cluster"] + world.counts["recover"] < 2:
+        return False
+    lists = [{one["ID"] for one in await world.list_members(node)} for node in world.nodes]
+    return any(one and other and one.isdisjoint(other) for one, other in product(lists, lists))
