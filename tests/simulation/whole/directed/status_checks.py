@@ -1,7 +1,9 @@
 """The states that `cluster status --check` must report, and that real processes reach slowly."""
 
-from tests.simulation.whole import faults, product
-from tests.simulation.whole.scenarios import create_cluster, finish
+import asyncio
+
+from tests.simulation.whole import faults, operator, product
+from tests.simulation.whole.scenarios import create_cluster, finish, force_new_cluster
 from tests.simulation.whole.status_check import expect_check
 from tests.simulation.whole.world import Mode, World
 
@@ -35,4 +37,18 @@ async def the_check_reports_scarce_memory(seed: int) -> World:
     await expect_check(world, "warning memory")
     product.limit_memory(2 * product.RESIDENT_BYTES)
     await finish(world)
+    return world
+
+
+async def a_recovered_member_and_a_forced_one_are_a_split(seed: int) -> World:
+    world = World(seed, Mode.PLAIN, 3)
+    await create_cluster(world)
+    empty, forced, recovered = world.nodes
+    world.wipe(empty)
+    forced.kill()
+    await asyncio.sleep(3.0)
+    await operator.recover(world, recovered)
+    await force_new_cluster(world, forced)
+    await finish(world)
+    await expect_check(world, "critical split")
     return world
