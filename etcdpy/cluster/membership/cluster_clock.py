@@ -29,7 +29,7 @@ class ClusterClock:
     def __init__(
         self, local: WallClock, transport: PeerTransport, status: Status, tree: Tree
     ) -> None:
-        #: Set if all members run in this process, whose host program may fake their one clock.
+        #: Set for an embedded member whose peers have the same clock, which its host may fake.
         self.is_shared = False
         self._local = local
         self._wall_ns = local.wall_ns
