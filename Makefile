@@ -9,6 +9,7 @@
 #   make reference  etcd 3.5 from Debian, for tests and benchmarks to compare with
 #   make bench      measure etcdpy beside etcd
 #   make wheel      compiled wheels in dist/ for each Python on the PATH; `make run` uses them
+#   make package    a tarball, a .deb and an .rpm in dist/, with their own Python; needs micromamba
 #   make qualify    everything that a release must pass
 #
 # docs/internals/testing.md describes the variables, and the targets for campaigns and releases.
@@ -72,7 +73,7 @@ test costs bench figures soak acceptance mutants compatible: \
 # The real etcd and etcdctl use less CPU time with one thread. Timed comparisons keep Go's default.
 test costs: export GOMAXPROCS := 1
 
-.PHONY: run cluster test costs check bench soak acceptance simulate mutants wheel clean
+.PHONY: run cluster test costs check bench soak acceptance simulate mutants wheel package locks clean
 .PHONY: figures reference docs schema manifest release qualify simulate-cores compare compatible
 
 # A member gets the console, unless a file, a variable or a flag of the user decides that. Other
@@ -171,6 +172,12 @@ wheel: $(WHEEL_STAMP)
 	    ! python$$version -c 'import ensurepip, venv' 2>/dev/null || \
 	    $(MAKE) --no-print-directory wheel PYTHON=python$$version || exit 1; \
 	done)
+
+package:
+	@tools/package/build.sh dist
+
+locks:
+	@tools/package/lock.sh
 
 qualify: $(ACCEPT_STAMP)
 	@$(BIN)/python -m tools.qualify $(ARGS)

@@ -1,14 +1,15 @@
 """Builds the files of a release into dist/: `make release VERSION=x.y.z`.
 
 The sdist is built from an export of HEAD, and every wheel from that sdist. A file that is missing
-from the commit or from the sdist therefore fails the build. dist/ changes only after all builds
-have succeeded. Nothing is tagged or published.
+from the commit or from the sdist therefore fails the build. The files of `make package` are built
+from HEAD too. dist/ changes only after all builds have succeeded. Nothing is tagged or published.
 
 This module uses only the standard library, because it runs without a virtual environment.
 """
 
 import hashlib
 import os
+import platform
 import re
 import shutil
 import subprocess
@@ -42,11 +43,12 @@ def check(version: str) -> None:
 
 
 def build(work: Path) -> list[Path]:
-    """Build the sdist and all wheels in the empty directory `work`. Raises: ReleaseError."""
+    """Build all files in the empty directory `work`. Raises: ReleaseError."""
     environment = {
         **{k: v for k, v in os.environ.items() if k not in ("ETCDPY_COMPILE", "PYTHONPATH")},
         "SOURCE_DATE_EPOCH": _git("log", "-1", "--format=%ct"),
     }
+    packages = _build_packages(environment, work / "packages")  # first: it may lack a program
     export, pure, python = work / "export", work / "pure", work / "venv/bin/python"
     _git("archive", f"--output={work / 'head.tar'}", "--prefix=export/", "HEAD")
     _run(environment, work, "tar", "-xf", "head.tar")
@@ -58,7 +60,16 @@ def build(work: Path) -> list[Path]:
     _run(environment, work, "tar", "-xzf", sdist)
     unpacked = work / sdist.name.removesuffix(".tar.gz")
     _run(environment, unpacked, "make", "wheel")
-    return sorted([*pure.iterdir(), *(unpacked / "dist").iterdir()], key=lambda path: path.name)
+    files = [*packages, *pure.iterdir(), *(unpacked / "dist").iterdir()]
+    return sorted(files, key=lambda path: path.name)
+
+
+def _build_packages(environment: Mapping[str, str], folder: Path) -> list[Path]:
+    if (platform.system(), platform.machine()) != ("Linux", "x86_64"):
+        print("release: leaving out the packages, which need x86-64 Linux", file=sys.stderr)
+        return []
+    _run(environment, Path.cwd(), "tools/package/build.sh", folder)
+    return list(folder.iterdir())
 
 
 def install(files: list[Path], dist: Path, version: str, began_s: float) -> None:

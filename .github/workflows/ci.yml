@@ -36,6 +36,10 @@ jobs:
             3.12
             3.13
             3.14
+      # For the tarball, the .deb and the .rpm. The runner has dpkg-deb and rpmbuild.
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
       - run: make release VERSION="${GITHUB_REF_NAME#v}"
       - uses: actions/upload-artifact@v4
         with:

@@ -11,6 +11,17 @@ from pathlib import Path
 import pytest
 
 from tests.deploy.network import SOURCES, Network, private_network
+from tests.deploy.releasing import release_copy
+
+
+@pytest.fixture(scope="session")
+def dist(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """The files of `make release`. ETCDPY_DIST names a folder that has them already."""
+    if folder := os.environ.get("ETCDPY_DIST"):
+        return Path(folder).resolve()
+    if not (shutil.which("micromamba") and shutil.which("rpmbuild")):
+        pytest.skip("needs micromamba and rpmbuild")
+    return release_copy(tmp_path_factory.mktemp("release"))
 
 
 @pytest.fixture

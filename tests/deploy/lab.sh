@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # Sourced by the scripts that need a real systemd: a workstation, and four machines on which the checkout is installed.
 . "${LAB:?must name the folder of the deploy lab}/lib.sh"; enter
-page=start/production-cluster
+page=start/production-cluster three="10.0.1.10 10.0.1.11 10.0.1.12"
 
 # This script's own network is the workstation. Machine N has the address 10.0.1.(9 + N).
 ip address add 10.0.1.1/24 dev br0; mkdir backup workstation; chown $uid0:$uid0 backup
@@ -11,7 +11,7 @@ add_machine() {
   on $1 "ip address add 10.0.1.$((9 + $1))/24 dev eth0"; machine_at[10.0.1.$((9 + $1))]=$1
 }
 reboot() { on $1 sync; power_off $1; boot $1; on $1 "ip address add 10.0.1.$((9 + $1))/24 dev eth0"; }
-scp() { local to=${*: -1} one; to=${to#root@}; for one in "${@:2:$#-2}"; do tar -C "$(dirname "$one")" -c "$(basename "$one")" | on "${machine_at[${to%:}]}" 'tar -C /root -x'; done; }
+scp() { [ "$1" = -r ] || set -- -r "$@"; local to=${*: -1} one; to=${to#root@}; for one in "${@:2:$#-2}"; do tar -C "$(dirname "$one")" -c "$(basename "$one")" | on "${machine_at[${to%:}]}" 'tar -C /root -x'; done; }
 ssh() { on "${machine_at[${1#root@}]}" "cd; ${*:2}" </dev/null; }
 at_home() { (cd "$d/workstation"; PATH=$src/.venv/bin:$PATH; set -e; eval "$1") 2>&1; }
 # home WHAT WANTED SCRIPT: the script succeeds on the workstation, and its output contains that text
@@ -21,6 +21,26 @@ login='. /etc/profile.d/etcdpy.sh'
 voting() { soon $1 "$2" "size 3, 3 voting" "$login; etcdctl cluster status | grep -o 'size 3, 3 voting'"; }
 read_key() { echo "curl -fsK prod/root.curl 'https://$1:2379/v2/raw/$2?quorum=true'"; }
 
+# A renewal fails if the key has expired, or if no member accepts it within the TTL.
+renew() {
+  local ip end=$((SECONDS + 30))
+  while [ $SECONDS -lt $end ]; do
+    for ip in $three; do
+      curl -fs -m 5 --cacert workstation/client-ca.pem -u app:secret -XPUT "https://$ip:2379/v2/keys/services/held?ttl=30&$1" -o /dev/null && return
+    done
+    sleep 1
+  done
+  return 1
+}
+start_client() {
+  renew value=up
+  while [ ! -e client.stop ]; do renew 'refresh=true&prevExist=true' && echo renewed || echo failed; sleep 2; done >client.log &
+  client=$!
+}
+check_client() { touch client.stop; wait $client; check "the client has never failed" "$(sort -u client.log)" renewed; }
+
+# A script that sets this adds its own machines.
+[ -z "${without_machines:-}" ] || return 0
 add_machine 1; send_checkout 1
-TIME=900 runs 1 "the installation" "$(block '1. Install etcdpy' 1 $page | sed '/^apt-get/d; s/COMPILE=1/COMPILE=0/')"
+TIME=900 runs 1 "the installation" "$(block 'Install with pip instead' 1 $page | sed '/^apt-get/d; s/COMPILE=1/COMPILE=0/')"
 for i in 2 3 4; do add_machine $i; on 1 'tar -C / -c opt/etcdpy' | on $i 'tar -C / -x'; done

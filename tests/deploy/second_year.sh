@@ -6,7 +6,6 @@
 # Last line: "second_year: N of M checks hold". Exit 0 only where all do.
 . "$(dirname "$0")/lab.sh"
 
-three="10.0.1.10 10.0.1.11 10.0.1.12"
 previous=$(cd "$src"; .venv/bin/python -c 'from tests.harness.releases import *; print(unpack_release(PREVIOUS))')
 for i in 1 2 3; do tar -C "$previous" -c etcdpy | on $i 'mkdir /root/previous; tar -C /root/previous -x'; done
 state() { echo 'systemctl is-active etcdpy'; }
@@ -17,19 +16,7 @@ home "a folder of the previous release" ok "PYTHONPATH=$previous $src/.venv/bin/
   curl -K prod/root.curl -fsS --retry 120 --retry-delay 1 --retry-all-errors https://10.0.1.10:2379/readyz"
 home "an application's user" '"value":"up"' "$(block '3. Add a user for your application' 1 $page); cp prod/ca.pem client-ca.pem"
 
-# A renewal fails if the key has expired, or if no member accepts it within the TTL.
-renew() {
-  local ip end=$((SECONDS + 30))
-  while [ $SECONDS -lt $end ]; do
-    for ip in $three; do
-      curl -fs -m 5 --cacert workstation/client-ca.pem -u app:secret -XPUT "https://$ip:2379/v2/keys/services/held?ttl=30&$1" -o /dev/null && return
-    done
-    sleep 1
-  done
-  return 1
-}
-renew value=up
-while [ ! -e client.stop ]; do renew 'refresh=true&prevExist=true' && echo renewed || echo failed; sleep 2; done >client.log &
+start_client
 
 home "its edits are taken over, and change nothing" "needs no restart" "etcdpy init prod | grep ETCD_MAX_WALS=9; $(install_all $three) | tee out; ! grep 'systemctl restart' out"
 home "a shared setting" "Changed ETCD_SNAPSHOT_COUNT" "$(block 'Change a setting' 1 $page)"
@@ -65,8 +52,7 @@ runs 4 "and is retired" "$(block 'Retire a machine' 1 guides/members)"
 gives 4 "without a secret" "" "grep -rlF -e $(cat workstation/prod/root-password) -e $(cat workstation/prod/token) -e $(cat workstation/prod/backup.key) \
   /etc /root /var/lib; find /var/lib/etcdpy /etc/systemd/system -mindepth 1 -path '*etcdpy*'"
 
-touch client.stop; wait $!
-check "the client has never failed" "$(sort -u client.log)" renewed
+check_client
 for i in 1 2 3 4; do on $i 'journalctl -u etcdpy -o short-precise' >>"$d/members.log"; done
 check "no traceback or refused call in a log" "$(grep -cE 'Traceback|status=31' "$d/members.log")" 0
 finish

@@ -46,7 +46,7 @@ class Host:
         (self._root / "etc/etcdpy.env").write_text(machine.localize(text))
 
     def install(self, name: str, sources: Path) -> None:
-        """Stand in for pip, with a program that runs these sources."""
+        """Stand in for an installation, with a program that runs these sources."""
         program = self._root / "opt" / name / "bin/etcdpy"
         program.parent.mkdir(parents=True)
         program.write_text(f'#!/bin/sh\nPYTHONPATH={sources} exec {sys.executable} -m etcdpy "$@"')
@@ -127,7 +127,7 @@ def upgrade_and_roll_back(machine: Machine, commit: str, version: str) -> list[H
     first.run("etcdctl put kept value")
     first.follow("upgrade", "snapshot save")
     for host in hosts:
-        host.install("etcdpy-0.7.0", ROOT)
+        host.install("etcdpy-0.7.0-1", ROOT)
         if commit != PREVIOUS:
             host.follow("upgrade", "echo ETCD_MAX")
         host.follow("upgrade", "ln -s")

@@ -15,7 +15,7 @@ import yaml
 from etcdpy import __version__
 from tests.deploy import image
 from tests.deploy.network import Host, Network, keys_of
-from tests.harness.deadlines import DEADLINE_S, scaled
+from tests.deploy.releasing import BUILD_DEADLINE_S, commit, make_release
 from tests.harness.process import ROOT
 from tests.style.blocks import READY, get_block
 from tools import release
@@ -23,37 +23,12 @@ from tools import release
 NAME = f"etcdpy_server-{__version__}"
 #: The Dockerfile compiles with the command that `make release PYTHON=python3` runs.
 COMPILE = "make wheel PYTHON=python3"
-BUILD_DEADLINE_S = scaled(1800)
 WORKFLOW = ROOT / ".github/workflows/ci.yml"
 
 pytestmark = pytest.mark.skipif(
     not (shutil.which("git") and shutil.which("make") and (ROOT / "tools").is_dir()),
     reason="needs git, make and a checkout",
 )
-
-
-def commit(tree: Path) -> None:
-    git = ["git", "-c", "user.name=test", "-c", "user.email=test@example.invalid"]
-    for arguments in (
-        ["init", "-q"],
-        ["add", "."],
-        ["commit", "-q", "--no-gpg-sign", "-m", "Sources"],
-    ):
-        subprocess.run([*git, *arguments], cwd=tree, check=True, timeout=DEADLINE_S)
-
-
-def make_release(tree: Path, version: str) -> "subprocess.CompletedProcess[str]":
-    environment = {k: v for k, v in os.environ.items() if not k.startswith(("MAKE", "PYTHON"))}
-    environment["PATH"] = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
-    return subprocess.run(
-        ["make", "release", f"VERSION={version}", "PYTHON=python3"],
-        cwd=tree,
-        env=environment,
-        capture_output=True,
-        text=True,
-        check=False,
-        timeout=BUILD_DEADLINE_S,
-    )
 
 
 @pytest.fixture
@@ -132,23 +107,6 @@ def test_older_wheels_of_the_version_are_replaced_and_other_versions_stay(tmp_pa
     assert checked == f"{built.name}: OK\n"
 
 
-@pytest.fixture(scope="module")
-def dist(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Release a copy of the checkout, so that uncommitted changes are tested too."""
-    tree = tmp_path_factory.mktemp("release")
-    listing = ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"]
-    for name in subprocess.check_output(listing, cwd=ROOT, text=True).split("\0"):
-        if (ROOT / name).is_file():
-            (tree / name).parent.mkdir(parents=True, exist_ok=True)
-            shutil.copy(ROOT / name, tree / name)
-    (tree / "CHANGELOG.md").write_text(f"## {__version__}\n")
-    commit(tree)
-    (tree / "etcdpy/ignored.so").touch()
-    done = make_release(tree, __version__)
-    assert done.returncode == 0, done.stdout + done.stderr
-    return tree / "dist"
-
-
 @pytest.mark.soak
 @pytest.mark.timeout(2 * BUILD_DEADLINE_S)
 def test_the_files_of_a_release_and_the_image_install_and_serve(
@@ -158,7 +116,9 @@ def test_the_files_of_a_release_and_the_image_install_and_serve(
     (compiled,) = dist.glob(f"{NAME}-cp*manylinux*.whl")
     sdist, pure = dist / f"{NAME}.tar.gz", dist / f"{NAME}-py3-none-any.whl"
     checked = subprocess.check_output(["sha256sum", "--check", "SHA256SUMS"], cwd=dist, text=True)
-    assert set(checked.splitlines()) == {f"{path.name}: OK" for path in (sdist, pure, compiled)}
+    packages = [next(dist.glob(f"etcdpy-*.{suffix}")) for suffix in ("tar.gz", "deb", "rpm")]
+    files = (sdist, pure, compiled, *packages)
+    assert set(checked.splitlines()) == {f"{path.name}: OK" for path in files}
     check_sdist(sdist)
 
     subprocess.run([sys.executable, "-m", "venv", tmp_path / "pure"], check=True)

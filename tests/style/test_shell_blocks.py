@@ -66,6 +66,11 @@ _REASONS = {
         "docs/guides/members.md": ("uninstall",),
         "docs/runbooks/lost-folder.md": ("etcdpy init", "etcdpy install"),
     },
+    "tests/deploy/test_package.py tests its files": {"docs/start/install.md": ("make package",)},
+    "needs systemd; tests/deploy/package.sh runs it": {
+        "docs/start/production-cluster.md": ("dpkg -i",),
+        "docs/guides/upgrade.md": ("dpkg -i",),
+    },
     "needs jq; tests/server/audit runs it": {"docs/guides/observe.md": ("as $key", "uniq -c")},
     "tests/packaging tests it": {
         "docs/start/install.md": ("--no-deps",),

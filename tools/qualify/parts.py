@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 #: The first and the last of `VERSIONS` in the Makefile.
 OLDEST, NEWEST = "3.11", "3.14"
 #: The limit for the sum of the stages' budgets, on two cores.
-TOTAL_MINUTES_MAX = 160
+TOTAL_MINUTES_MAX = 185
 #: How long a campaign starts new rounds. The rest of its budget is for the last round.
 CAMPAIGN_S = 240
 
@@ -85,7 +85,8 @@ _KUBERNETES_TESTS = tuple(
     f"tests/acceptance/test_{name}.py"
     for name in ("deploy", "kubeadm", "kubernetes", "lost_disks", "undo")
 )
-_RELEASE_TEST = "tests/deploy/test_release.py"
+_RELEASE_TESTS = ("tests/deploy/test_release.py", "tests/deploy/test_package.py")
+_WITHOUT_RELEASE = tuple(f"--ignore={path}" for path in _RELEASE_TESTS)
 _ONE_CASE = "PYTEST_ADDOPTS='-p tests.one_case'"
 _PATRONI_TESTS = ("tests/acceptance/test_patroni.py", "tests/acceptance/test_v2_migration.py")
 _LIBRARY_TESTS = ("tests/acceptance/test_libraries.py",)
@@ -170,7 +171,7 @@ _NAMED_STAGES = (
                 )
             ),
         ),
-        _soak("deployments", 14, "tests/deploy", f"--ignore={_RELEASE_TEST}", jobs=2),
+        _soak("deployments", 14, "tests/deploy", *_WITHOUT_RELEASE, jobs=2),
         # These tests mostly wait. This takes the CPU time that they leave.
         _simulate(
             "whole-members",
@@ -212,6 +213,7 @@ STAGES: tuple[tuple[Part, ...], ...] = (
         _sample("tools", *_TOOL_TESTS),
         # Everything else, so that a new folder is never left out.
         _sample("other", "tests", without=(*_SERVER_TESTS, *_TOOL_TESTS)),
-        _soak("release", 28, _RELEASE_TEST),
     ),
+    # Alone, because it compiles twice and runs the quick tests. Its tests share one build.
+    (_soak("release", 25, *_RELEASE_TESTS, variables="ETCDPY_DIST="),),
 )

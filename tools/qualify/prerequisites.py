@@ -122,6 +122,8 @@ PREREQUISITES = (
         for name in ("chromium", "curl", "gcc", "jq", "nginx", "npm", "openssl", "wrk")
     ),
     *(_debian(name, f"command -v {name}", ["acceptance-*"]) for name in ("caddy", "haproxy")),
+    Prerequisite("micromamba", ["release"], "command -v micromamba", "see docs/start/install.md"),
+    _debian("rpm", "command -v rpmbuild", ["release"]),
     _debian("iproute2", "command -v ip"),
     _debian("nghttp2-client", "command -v h2load"),
     _debian("systemd", "command -v systemd-analyze"),

@@ -1,0 +1,259 @@
+"""The tarball, the .deb and the .rpm of `make package` need nothing from the build machine."""
+
+import os
+import re
+import shutil
+import subprocess
+import sys
+import tempfile
+import tomllib
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from etcdpy import __version__
+from tests.deploy.releasing import BUILD_DEADLINE_S, commit, copy_checkout
+from tests.harness.deadlines import LONG_DEADLINE_S
+from tests.harness.process import ROOT, tied_to_parent
+
+pytestmark = [pytest.mark.soak, pytest.mark.timeout(3 * BUILD_DEADLINE_S)]
+
+COMMANDS = ("etcd", "etcdpy", "etcdctl", "etcdutl")
+#: Runs a script as nobody, with a private loopback. Only /tmp is writable.
+_ENTER = """
+ip link set lo up
+cd "$1"
+mount --bind -o ro "$2" opt
+mount -t proc proc proc
+mount -t tmpfs tmp tmp
+exec env -i PATH=/usr/sbin:/usr/bin chroot --userspec=65534:65534 . sh -ec "cd /tmp; $3"
+"""
+
+
+def run(*words: str | Path, fails: bool = False, **options) -> str:
+    done = subprocess.run(
+        tied_to_parent(list(map(str, words))),
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        text=True,
+        check=False,
+        **{"timeout": BUILD_DEADLINE_S, **options},
+    )
+    assert bool(done.returncode) == fails, done.stdout[-20_000:]
+    return done.stdout
+
+
+@pytest.fixture(scope="module")
+def tree(dist: Path) -> Iterator[Path]:
+    """The unpacked tarball, in a folder that has a space in its name and is open to all users."""
+    (tarball,) = dist.glob("etcdpy-*-linux-amd64.tar.gz")
+    with tempfile.TemporaryDirectory(prefix="etcdpy package ") as folder:
+        Path(folder).chmod(0o755)
+        run("tar", "-C", folder, "-xf", tarball)
+        yield next(Path(folder).iterdir())
+
+
+@pytest.fixture
+def debian(tmp_path: Path) -> Path:
+    """A root file system with only five of Debian's packages."""
+    if os.geteuid() != 0 or not shutil.which("apt-get"):
+        pytest.skip("needs root on Debian")
+    script = """
+        umask 022
+        apt-get -o APT::Sandbox::User=root download libc6 libgcc-s1 libstdc++6 dash coreutils
+        mkdir root; cd root
+        mkdir -p usr/bin usr/lib usr/lib64 dev opt proc tmp var/lib/dpkg; ln -s usr/* .
+        mknod -m 666 dev/null c 1 3
+        for deb in ../*.deb; do dpkg-deb --fsys-tarfile $deb | tar -x --keep-directory-symlink; done
+        echo '127.0.0.1 localhost' >etc/hosts
+    """
+    run("sh", "-ec", script, cwd=tmp_path)
+    return tmp_path / "root"
+
+
+def run_inside(debian: Path, opt: Path, script: str) -> str:
+    unshare = ("unshare", "--mount", "--net", "--pid", "--fork", "--kill-child")
+    return run(*unshare, "sh", "-ec", _ENTER, "sh", debian, opt, script, timeout=LONG_DEADLINE_S)
+
+
+def test_three_members_run_from_a_read_only_folder_without_python(tree: Path, debian: Path) -> None:
+    script = f"""
+        PATH=/opt/{tree.name}/bin:$PATH
+        etcdpy init trial 127.0.0.1 127.0.0.2 127.0.0.3
+        for n in 1 2 3; do etcdpy run trial/127.0.0.$n & done
+        . trial/root.sh
+        until etcdctl endpoint health && etcdctl put greeting hello; do sleep 1; done
+        for n in 1 2 3; do
+            export ETCDCTL_ENDPOINTS=https://127.0.0.$n:2379
+            until value=$(etcdctl get greeting --print-value-only); do sleep 1; done
+            echo "read $value"
+        done
+        until etcdctl snapshot save saved.db; do sleep 1; done
+        etcdutl snapshot status saved.db
+    """
+    output = run_inside(debian, tree.parent, script)
+    assert output.count("read hello\n") == 3
+    assert "Traceback" not in output
+
+
+def test_etcd_runs_from_the_top_of_the_folder_as_in_etcds_guides(tree: Path, debian: Path) -> None:
+    script = f"""
+        echo 'name: from-file' >etcd.yml
+        /opt/{tree.name}/etcd --config-file=etcd.yml &
+        until /opt/{tree.name}/etcdctl member list; do kill -0 $!; sleep 1; done
+        echo "process $(cat /proc/$!/comm)"
+    """
+    output = run_inside(debian, tree.parent, script)
+    assert ", started, from-file, " in output
+    assert "process etcd\n" in output
+
+
+@pytest.mark.parametrize("folder", [".", "bin"])
+@pytest.mark.parametrize("name", COMMANDS)
+def test_a_link_works_and_a_copy_says_to_make_one(
+    tree: Path, tmp_path: Path, folder: str, name: str
+) -> None:
+    command, argument = tmp_path / name, "version" if name.endswith("tl") else "--version"
+    shutil.copy(tree / folder / name, command, follow_symlinks=False)
+    assert f"ln -sf /opt/{tree.name}/bin/{name} '{command}'" in run(command, argument, fails=True)
+    command.unlink()
+    command.symlink_to(tree / folder / name)
+    # The variables of another Python have no effect.
+    assert "version: " in run(command, argument, env={"PYTHONHOME": str(tmp_path)}).lower()
+
+
+def test_the_version_names_the_bundled_python_and_openssls(tree: Path) -> None:
+    lines = dict(line.split(": ") for line in run(tree / "etcdpy", "--version").splitlines())
+    assert lines["etcdpy Version"] == f"{__version__} (compiled)"
+    assert lines["Package"].startswith(tree.name)
+    lock = (tree / "share/locks/conda.txt").read_text()
+    assert f"\npython={lines['Bundled Python']}=" in lock
+    assert f"\nopenssl={lines['Bundled OpenSSL for TLS']}=" in lock
+    (library,) = tree.rglob("cryptography/**/_rust*.so")
+    assert f"OpenSSL {lines['Bundled OpenSSL in cryptography']} ".encode() in library.read_bytes()
+
+
+def test_the_manual_the_scripts_and_the_licences_are_included(tree: Path) -> None:
+    assert (tree / "docs/start/install.md").is_file()
+    assert os.access(tree / "examples/curl/lock.sh", os.X_OK)
+    wheels = {path.stem for path in tree.rglob("site-packages/*.dist-info")}
+    licensed = {path.parent.name for path in tree.glob("share/licenses/*/*")}
+    assert {"python", "openssl", "libffi", "libuv", *wheels} <= licensed
+
+
+def test_no_binary_needs_more_than_the_libraries_of_rhel_8(tree: Path) -> None:
+    binaries = [*tree.glob("python/bin/python*"), *tree.rglob("*.so"), *tree.rglob("*.so.*")]
+    headers = run("objdump", "-p", *binaries)
+    limits = {"GLIBC": (2, 28), "GLIBCXX": (3, 4, 25), "CXXABI": (1, 3, 11), "GCC": (7, 0, 0)}
+    for name, limit in limits.items():
+        versions = re.findall(rf" {name}_([\d.]+)", headers)
+        assert [one for one in versions if tuple(map(int, one.split("."))) > limit] == []
+    needed = set(re.findall(r"NEEDED +(\S+)", headers)) - {path.name for path in binaries}
+    glibc = {"ld-linux-x86-64", "libc", "libdl", "libm", "libpthread", "librt", "libutil"}
+    assert {name.partition(".")[0] for name in needed} <= {*glibc, "libgcc_s", "libstdc++"}
+    searched = ":".join(re.findall(r"R(?:UN)?PATH +(\S+)", headers)).split(":")
+    assert {path for path in searched if not path.startswith("$ORIGIN")} == set()
+
+
+@pytest.mark.parametrize("kind", ["deb", "rpm"])
+def test_a_package_never_touches_the_build_in_use(
+    dist: Path, tree: Path, debian: Path, kind: str
+) -> None:
+    (file,), link = dist.glob(f"*.{kind}"), debian / "opt/etcdpy"
+    # The root file system has no database of its packages.
+    if kind == "deb":
+        tool = ("dpkg", f"--root={debian}", "--log=/dev/null", "--force-depends,bad-path,unsafe-io")
+        install, remove = (*tool, "-i", file), (*tool, "-r", tree.name)
+    else:
+        tool = ("rpm", f"--root={debian}", "--nodeps")
+        install, remove = (*tool, "-i", "--replacepkgs", file), (*tool, "-e", tree.name)
+    run(*install)
+    assert "cannot be installed again, because" in run(*install, fails=True)
+    assert "cannot be removed, because" in run(*remove, fails=True)
+    assert tree.name in run_inside(debian, link.parent, "/opt/etcdpy/bin/etcdpy --version")
+
+    link.unlink()
+    (debian / "opt/other").mkdir()
+    link.symlink_to("other")
+    run(*install)
+    run(*remove)
+    assert link.readlink() == Path("other")
+    assert sorted(os.listdir(link.parent)) == ["etcdpy", "other"]
+
+
+def test_the_quick_tests_and_conformance_pass_on_the_bundled_python(tree: Path) -> None:
+    """The tests import etcdpy from their checkout, so a copy of that gets the package's modules."""
+    with tempfile.TemporaryDirectory() as name:
+        copy = Path(name)
+        copy.chmod(0o755)
+        copy_checkout(copy)
+        (site,) = tree.glob("python/lib/*/site-packages")
+        shutil.rmtree(copy / "etcdpy")
+        shutil.copytree(site / "etcdpy", copy / "etcdpy", ignore=shutil.ignore_patterns("docs"))
+        shutil.copy(next(site.glob("etcdpy__mypyc*")), copy)
+        for path in ROOT.glob("etcdpy/pb/*.proto"):
+            shutil.copy(path, copy / "etcdpy/pb")
+        # The history has the previous releases.
+        (copy / ".git").symlink_to(ROOT / ".git")
+        python = make_test_environment(tree, copy / ".venv")
+        environment = {k: v for k, v in os.environ.items() if not k.startswith("PYT")}
+        environment["PYTHONPATH"] = name
+        quick = ("--tier=quick", "--ignore=tests/style", "--ignore=tests/conformance")
+        command = (python, "-m", "pytest", "-q", "-n4", "--dist=worksteal", "--maxfail=20")
+        for selection in (quick, ("--tier=all", "tests/conformance")):
+            print(run(*command, *selection, cwd=copy, env=environment).splitlines()[-1])
+
+
+def make_test_environment(tree: Path, folder: Path) -> Path:
+    """Add the test tools to the bundled Python and libraries, and return the new interpreter."""
+    (bundled,) = tree.glob("python/bin/python*")
+    run(bundled, "-IB", "-m", "venv", "--without-pip", "--system-site-packages", folder)
+    python = folder / "bin/python"
+    locked = re.sub(" --hash.*", "", (tree / "share/locks/runtime.txt").read_text())
+    (folder / "locked").write_text(locked)
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+    # Our own pip may be too old to run on the bundled Python.
+    (site,) = folder.glob("lib/*/site-packages")
+    run(sys.executable, "-m", "pip", "install", "--no-compile", "--target", site, "pip")
+    # grpcio-tools would replace the bundled protobuf with an older one.
+    tools = [one for one in project["optional-dependencies"]["dev"] if "grpcio-tools" not in one]
+    run(python, "-m", "pip", "install", "--no-compile", "-c", folder / "locked", *tools)
+    for name, entry in project["scripts"].items():
+        module, function = entry.split(":")
+        script = f"#!{python}\nfrom {module} import {function}\nraise SystemExit({function}())\n"
+        (folder / "bin" / name).write_text(script)
+        (folder / "bin" / name).chmod(0o755)
+    return python
+
+
+def test_every_locked_version_has_a_hash_and_no_host() -> None:
+    pattern = r"#.*|[\w.-]+=[\w.=]+(\[sha256=\w{64}\]| --hash=sha256:\w{64})"
+    for name in ("build", "conda", "runtime"):
+        lines = (ROOT / f"tools/package/locks/{name}.txt").read_text().splitlines()
+        assert [line for line in lines if not re.fullmatch(pattern, line)] == []
+
+
+@pytest.mark.parametrize(
+    ("change", "message"),
+    [
+        ("rm bin/micromamba", "micromamba-installation.html"),
+        ("echo 'echo Linux aarch64' >bin/uname", "cannot build on Linux aarch64"),
+        ("FORMATS=rpm", "the .rpm needs rpmbuild"),
+        ("FORMATS=zip", "only tar, deb and rpm"),
+        ("export BUILD=a/b", "may only have digits"),
+        ("rm -rf .git", "not a git checkout"),
+        ("echo >>tools/package/locks/conda.txt", "commit these changes first"),
+    ],
+)
+def test_a_build_that_cannot_work_says_why(tmp_path: Path, change: str, message: str) -> None:
+    shutil.copytree(ROOT / "tools/package", tmp_path / "tools/package")
+    commit(tmp_path)
+    script = f"""
+        mkdir bin; echo 'echo Linux x86_64' >bin/uname; echo false >bin/micromamba; chmod +x bin/*
+        for name in git mktemp realpath rm; do ln -s "$(command -v $name)" bin; done
+        export FORMATS=tar; {change}
+        PATH=$PWD/bin tools/package/build.sh dist
+    """
+    assert message in run("sh", "-ec", script, cwd=tmp_path, fails=True)
+    assert not (tmp_path / "dist").exists()

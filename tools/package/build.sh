@@ -1,0 +1,220 @@
+#!/bin/bash
+# `make package`: builds HEAD with its own Python, for x86-64 Linux with glibc 2.28 or later.
+#
+#   tools/package/build.sh OUT [WHEEL]
+#
+# Each build leaves its compiled wheel in build/package. When you work on these scripts, pass that
+# as WHEEL to skip the compilation. docs/start/install.md describes BUILD and FORMATS.
+. tools/package/common.sh
+
+check_inputs() {
+    local format
+    for format in $formats; do
+        case $format in
+        tar) ;;
+        deb) command -v dpkg-deb || fail "the .deb needs dpkg-deb. Install dpkg, or add FORMATS='tar rpm'" ;;
+        rpm) command -v rpmbuild ||
+            fail "the .rpm needs rpmbuild. Install rpm (rpm-build on RHEL), or add FORMATS='tar deb'" ;;
+        *) fail "FORMATS has $format, but only tar, deb and rpm are allowed" ;;
+        esac >/dev/null
+    done
+    [[ ${BUILD:-1} =~ ^[0-9a-z]+$ ]] || fail "BUILD is $BUILD, but may only have digits and small letters"
+    [ -e .git ] || fail "this is not a git checkout"
+    git --no-pager diff --stat --exit-code HEAD >&2 || fail "only HEAD is built, so commit these changes first"
+}
+
+install_tools() {
+    create -p "$tools" -f "$locks/conda.txt"
+    # The solver would add a dependency that the lock lacks.
+    records lock-conda "$tools" | diff "$locks/conda.txt" - >&2 || fail "conda's packages differ from the lock"
+    # mypyc checks the types, so it needs etcdpy's dependencies too.
+    pip install --no-compile --require-hashes -r "$locks/build.txt" -r "$locks/runtime.txt"
+}
+
+compile() {
+    # conda's CFLAGS replace Python's, which have this flag in every other build.
+    CFLAGS=-fno-strict-overflow ETCDPY_COMPILE=1 ETCDPY_COMPILE_LEVEL=1 micromamba run -p "$tools" \
+        python -m pip wheel -q --no-deps --no-build-isolation -w "$work" "$work/source"
+    wheel=$(echo "$work"/*.whl)
+    mkdir -p build/package
+    cp "$wheel" build/package
+}
+
+add_python() {
+    # conda writes the prefix into libcrypto and Python. With the real one, every command would read
+    # openssl.cnf and CAs from a temporary folder. /usr belongs to root, and has the host's time zones.
+    create -p "$conda" --relocate-prefix /usr -f "$locks/conda.txt"
+    mkdir -p "$tree"/{bin,python/bin,python/lib,share}
+    cp "$conda/bin/python$py" "$python"
+    cp -r "$conda/lib/python$py" "$lib"
+    # readline is under the GPL. The rest is large and unused.
+    rm -rf "${lib:?}"/{site-packages/*,config-*,ensurepip,idlelib,pydoc_data,test,tkinter,turtle*} \
+        "$lib"/lib-dynload/{readline,_curses,_tkinter,_sqlite3,_test,_ctypes_test,xx}*
+}
+
+add_wheels() {
+    pip install --no-compile --target "$site" "${wheels[@]}" --require-hashes -r "$locks/runtime.txt"
+    rm -rf "${site:?}/bin"
+    pip install --no-compile --target "$site" --no-deps "$wheel"
+    rm -rf "${site:?}"/{bin,*.dist-info/direct_url.json}
+    # Only S3 and the services that issue credentials for it.
+    find "$site/botocore/data" -mindepth 1 -maxdepth 1 -type d \
+        ! -name s3 ! -name sts ! -name 'sso*' ! -name signin -exec rm -r {} +
+}
+
+add_libraries() {
+    # Only the libraries that something needs. Python finds them through its relative RPATH.
+    # GCC's libraries come from the host, as for any wheel.
+    find "$lib" -name '*.so' -exec env LD_LIBRARY_PATH="$conda/lib" ldd "$python" {} + |
+        awk -v dir="$conda/" 'index($3, dir) == 1 && $1 !~ /libgcc_s|libstdc/ { print $3 }' |
+        sort -u | xargs cp -Lt "$tree/python/lib"
+    # conda's compiler makes our modules search the build folder for libraries, even for libc.
+    find "$site"/etcdpy* -name '*.so' -exec "$tools/bin/patchelf" --set-rpath "\$ORIGIN" {} +
+    # Not the wheels' libraries: strip can break a file that auditwheel has patched.
+    "$tools/bin/x86_64-conda-linux-gnu-strip" "$python" "$tree"/python/lib/*.so* "$lib"/lib-dynload/*.so
+}
+
+add_command() {
+    local folder
+    ln -s "python$py" "$tree/python/bin/$1"
+    # etcd's tarball has its commands at the top. A link there could not explain that it was moved.
+    for folder in "" /bin; do
+        sed "s|@COMMAND@|$1|; s|@MODULE@|$2|; s|@FUNCTION@|$3|; s|@FOLDER@|$folder|; s|@NAME@|$name|" \
+            "$here/launcher.in" >"$tree$folder/$1"
+        chmod 755 "$tree$folder/$1"
+    done
+}
+
+add_documents() {
+    (cd "$work/source" && cp -r --parents LICENSE CHANGELOG.md SECURITY.md config.example.yml \
+        deploy/etcdpy.{env,service} examples/curl "$tree")
+    ln -sr "$site/etcdpy/docs" "$tree/docs"
+    cp -r "$locks" "$tree/share"
+    records licences "$conda" "$tools" "$tree" "${embedded[@]}"
+    # `etcdpy --version` prints this file.
+    "$python" -IB - >"$tree/python/etcdpy-package.txt" <<END
+import platform, ssl
+from cryptography.hazmat.backends.openssl import backend
+print("Package: $name (commit $commit)")
+print("Bundled Python:", platform.python_version())
+print("Bundled OpenSSL for TLS:", ssl.OPENSSL_VERSION.split()[1])
+print("Bundled OpenSSL in cryptography:", backend.openssl_version_text().split()[1])
+END
+}
+
+finish_tree() {
+    "$tools/bin/python" -m pip --python "$python" check >&2 ||
+        fail "the locks do not satisfy pyproject.toml; run make locks"
+    # Bytecode that depends on file times is void after a copy. Editing a .py file now has no effect.
+    find "$lib" -name __pycache__ -prune -exec rm -r {} +
+    "$python" -IB -m compileall -q -j0 --invalidation-mode unchecked-hash -s "$tree" "$lib"
+    chmod -R u=rwX,go=rX,g-s "$work/root"
+    if grep -rlF "$work" "$tree" >&2; then fail "these files name the build folder"; fi
+    "$tree/bin/etcdpy" --version | grep -Fx "etcdpy Version: $version (compiled)" ||
+        fail "the result is not the compiled build of $version"
+}
+
+# Each build is a package of its own, like a kernel: installing one never touches the files of a
+# running member, and the link does the switch. Nothing goes into /usr/bin, so the distribution's
+# etcd can stay. `etcdpy install` adds the user, the unit and the PATH.
+link_script() { echo "[ -e /opt/etcdpy ] || ln -sfT $name /opt/etcdpy"; }
+guard_script() {
+    cat <<END
+if [ /opt/etcdpy -ef /opt/$name ]; then
+    echo "$name cannot be $1, because /opt/etcdpy points to it." >&2
+    echo "Switch to another build first, or stop the member and run: rm /opt/etcdpy" >&2
+    exit 1
+fi
+END
+}
+
+pack_tar() {
+    tar -C "$tree/.." --sort=name --owner=0 --group=0 --mtime="@$SOURCE_DATE_EPOCH" \
+        -czf "$work/files/$name-linux-amd64.tar.gz" "$name"
+}
+
+pack_deb() {
+    local control=$work/root/DEBIAN
+    mkdir "$control"
+    cat >"$control/control" <<END
+Package: $name
+Version: $version-$build
+Architecture: amd64
+Maintainer: etcdpy
+Installed-Size: $(du -sk --apparent-size "$tree" | cut -f1)
+Depends: libc6 (>= 2.28), libstdc++6
+Description: $summary
+END
+    script() { printf '%s\n' '#!/bin/sh' "case \$1 in $2)" "$3" 'esac' >"$control/$1"; }
+    script preinst 'install|upgrade' "$(guard_script 'installed again')"
+    script postinst configure "$(link_script)"
+    script prerm remove "$(guard_script removed)"
+    chmod 755 "$control"/p*
+    # Debian 11 cannot unpack zstd, which is Ubuntu's default.
+    dpkg-deb --root-owner-group -Zgzip -z6 --build "$work/root" "$work/files/${name}_amd64.deb" >/dev/null
+}
+
+pack_rpm() {
+    # rpm would otherwise strip files, rewrite shebangs, and offer our libssl to other packages.
+    cat >"$work/spec" <<END
+Name: $name
+Version: $version
+Release: $build
+Summary: $summary
+License: Apache-2.0 and others
+AutoReqProv: no
+Requires: libc.so.6(GLIBC_2.28)(64bit), libstdc++.so.6()(64bit)
+%global __os_install_post %nil
+%global _build_id_links none
+%global _binary_payload w6.gzdio
+%description
+$summary
+%install
+cp -al '$work/root/opt' %buildroot/
+%pre
+$(guard_script 'installed again')
+%post
+$(link_script)
+%preun
+[ "\$1" = 0 ] || exit 0
+$(guard_script removed)
+%files
+%defattr(-,root,root,-)
+/opt/$name
+END
+    rpmbuild --quiet -bb -D "_topdir $work/rpm" -D "_buildhost localhost" "$work/spec"
+    mv "$work"/rpm/RPMS/*/*.rpm "$work/files/$name.x86_64.rpm"
+}
+
+out=$1 wheel=${2:-} formats=${FORMATS:-tar deb rpm}
+check_inputs
+version=$(sed -n 's/^__version__ = "\(.*\)"/\1/p' etcdpy/base/versions.py)
+commit=$(git rev-parse --short=8 HEAD)
+# Many commits have the same development version, and each needs its own folder.
+if [[ $version == *dev* ]]; then build=${BUILD:-$commit}; else build=${BUILD:-1}; fi
+name=etcdpy-$version-$build summary="An etcd server in Python, with its own interpreter"
+tree=$work/root/opt/$name conda=$work/conda
+python=$tree/python/bin/python$py lib=$tree/python/lib/python$py
+site=$lib/site-packages
+SOURCE_DATE_EPOCH=$(git log -1 --format=%ct)
+export SOURCE_DATE_EPOCH
+
+echo "Building $name, which takes several minutes."
+git archive --prefix=source/ HEAD | tar -xC "$work"
+install_tools
+[ -n "$wheel" ] || compile
+add_python
+add_wheels
+add_libraries
+add_command etcd etcdpy.__main__ main
+add_command etcdpy etcdpy.__main__ main
+add_command etcdctl etcdpy.cli.etcdctl.__main__ main
+add_command etcdutl etcdpy.cli.etcdctl.__main__ etcdutl
+add_documents
+finish_tree
+mkdir -p "$work/files" "$out"
+for format in $formats; do "pack_$format"; done
+for file in "$work"/files/*; do
+    mv "$file" "$out"
+    sha256sum "$out/${file##*/}"
+done
