@@ -23,10 +23,17 @@ check_inputs() {
     git --no-pager diff --stat --exit-code HEAD >&2 || fail "only HEAD is built, so commit these changes first"
 }
 
+# micromamba checks downloads against the channel's hashes, but accepts other ones in the lock. This
+# compares the two without the Python that it has just installed.
+check_hashes() {
+    diff <(grep -oE '[0-9a-f]{64}' "$locks/conda.txt" | sort) \
+        <(sed -n 's/^    "sha256": "\(.*\)".*/\1/p' "$1"/conda-meta/*.json | sort) >&2 ||
+        fail "conda's packages differ from $locks/conda.txt"
+}
+
 install_tools() {
     create -p "$tools" -f "$locks/conda.txt"
-    # The solver would add a dependency that the lock lacks.
-    records lock-conda "$tools" | diff "$locks/conda.txt" - >&2 || fail "conda's packages differ from the lock"
+    check_hashes "$tools"
     # mypyc checks the types, so it needs etcdpy's dependencies too.
     pip install --no-compile --require-hashes -r "$locks/build.txt" -r "$locks/runtime.txt"
 }
@@ -44,6 +51,7 @@ add_python() {
     # conda writes the prefix into libcrypto and Python. With the real one, every command would read
     # openssl.cnf and CAs from a temporary folder. /usr belongs to root, and has the host's time zones.
     create -p "$conda" --relocate-prefix /usr -f "$locks/conda.txt"
+    check_hashes "$conda"
     mkdir -p "$tree"/{bin,python/bin,python/lib,share}
     cp "$conda/bin/python$py" "$python"
     cp -r "$conda/lib/python$py" "$lib"
