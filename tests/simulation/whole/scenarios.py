@@ -97,12 +97,20 @@ async def create_cluster(world: World, *, has_early_fault: bool = False) -> None
         await wait_until(lambda: victim.files(r"\.segment$"), PATIENCE_S)
         await asyncio.sleep(world.random.uniform(0, 0.6))
         kinds = (faults.kill, faults.power_cut, *[faults.wipe] * 2 * (world.mode is Mode.JOIN))
-        async with _inject(world, world.random.choice(kinds), victim):
+        fault = world.random.choice(kinds)
+        if fault is faults.wipe and _has_leader(victim):
+            # Otherwise the cluster's first entries may be left on a minority, which needs a person.
+            await wait_until(lambda: all(map(_has_leader, world.founders)), PATIENCE_S)
+        async with _inject(world, fault, victim):
             await asyncio.sleep(world.random.random())
     await world.expect_service(world.founders, "in a new cluster")
     for node in world.nodes:
         node.start()
     await world.expect_service(world.nodes, "after it has joined")
+
+
+def _has_leader(node: Node) -> bool:
+    return "elected leader" in "".join(node.process.output)
 
 
 @asynccontextmanager
@@ -259,7 +267,34 @@ async def finish(world: World) -> None:
         await world.ledger.read(node, with_values=True)
     await asyncio.sleep(3.0)  # in which a repaired member deletes its old files
     world.ledger.check_copies()
+    await _roll_out_password(world)
+    await _remove_retired_standbys(world)
     await expect_check(world, "critical split" if await _is_split_by_force(world) else "ok")
+
+
+async def _roll_out_password(world: World) -> None:
+    """The check rightly warns while only some members have restarted with the flag."""
+    lacking = [one for one in world.nodes if "--root-password" not in " ".join(one.started_with)]
+    for node in lacking if lacking != world.nodes else ():
+        if node.flags.get("root_password_file"):
+            await node.stop()
+            node.start()
+            await world.expect_service([node], "with the password")
+
+
+async def _remove_retired_standbys(world: World) -> None:
+    """Follow the check's remedy, because the cluster would remove them only after an hour."""
+    node, urls = world.nodes[0], {one.peer_url for one in world.nodes}
+
+    async def are_removed() -> bool:
+        members = await world.list_members(node)
+        gone = [one for one in members if one.get("isLearner") and urls.isdisjoint(one["peerURLs"])]
+        for one in gone:
+            await node.call("cluster/member/remove", ID=one["ID"])
+        return bool(members) and not gone
+
+    if world.retired:
+        await world.retry(are_removed, "remove the retired standbys")
 
 
 async def _is_split_by_force(world: World) -> bool:

@@ -32,7 +32,10 @@ def check_members(
         if row["state"] not in _WORKING:
             cause = f"{names_of([part.member])} is {row['state']}: {row['detail']}"
             severity = CRITICAL if row["state"] == MemberState.SUSPENDED else WARNING
-            yield Problem(Name.MEMBER, cause, severity=severity)
+            # The advice leaves out a silent standby, which the cluster removes after an hour.
+            is_standby = size and part.member.is_learner and row["state"] == MemberState.DOWN
+            remedy = f"start that standby, or run 'etcdctl member remove {part.member.id:x}'"
+            yield Problem(Name.MEMBER, cause, remedy if is_standby else "", severity)
     for joiner in situation.joiners:
         name = joiner["name"] or "a machine"
         yield Problem(Name.MEMBER, f"{name} waits to join: {joiner['reason']}")

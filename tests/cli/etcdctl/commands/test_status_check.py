@@ -81,7 +81,7 @@ def test_lost_voters_are_a_warning_and_then_critical(tmp_path):
             member.kill()
         expect([leader], "CRITICAL", "no quorum", "start or reconnect", flags=["--accept=quorum"])
         cluster.restart([second, third])
-        expect([leader], "WARNING", f"{standby.name} is down")
+        expect([leader], "WARNING", f"{standby.name} is down", "start that standby")
         standby.launch()
         expect(members, "OK")
         assert keys_of(third) == KEYS
