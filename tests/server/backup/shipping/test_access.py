@@ -43,11 +43,12 @@ def test_a_follower_reports_a_missing_mount_and_ships_once_it_is_mounted(
         (mount_point := tmp_path / "not mounted").mkdir()
         _repoint(mount, mount_point)
         follower.wait_for_log("lacks the cluster's timeline", deadline_s=DEADLINE_S)
-        assert metric(follower, "target_accessible") == 0
+        # On a slow machine, these lines also appear while the timeline begins.
+        wait_until(lambda: metric(follower, "target_accessible") == 0, DEADLINE_S, "a failure")
 
         _repoint(mount, backup.path)
         follower.wait_for_log("can use the backup", deadline_s=DEADLINE_S)
-        assert metric(follower, "target_accessible") == 1
+        wait_until(lambda: metric(follower, "target_accessible") == 1, DEADLINE_S, "a success")
         assert backup.restored() == served(follower)
 
 
