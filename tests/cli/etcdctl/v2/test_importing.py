@@ -1,6 +1,7 @@
 """`etcdctl import` loads the keys of an etcd 0.4 snapshot into a cluster."""
 
 import json
+import re
 from base64 import b64encode
 from pathlib import Path
 
@@ -63,4 +64,6 @@ def test_a_truncated_snapshot_is_always_rejected(ctl: Ctl, tmp_path: Path) -> No
     before = ctl.run("-o", "json", "ls", "-r", "--sort").out
     (tmp_path / "s").write_bytes(plain[:-1])
     assert ctl.run("import", "--snap", f"{tmp_path}/s").code == 1
-    assert ctl.run("-o", "json", "ls", "-r", "--sort").out == before
+    after = ctl.run("-o", "json", "ls", "-r", "--sort").out
+    countdown = re.compile(r'"ttl":\d+')  # the expirations are still compared
+    assert countdown.sub("", after) == countdown.sub("", before)
