@@ -15,7 +15,7 @@ class Contender:
 
     name: str
     kind: Kind
-    sources: Path = ROOT  # the directory from which etcdpy is imported
+    sources: Path = ROOT  # where etcdpy is imported from, or an unpacked package
 
     @property
     def is_checkout(self) -> bool:

@@ -194,7 +194,7 @@ def _find_compiled_problem(plan: Plan) -> str | None:
         return None
     if is_compiled():
         return "--compiled adds a build to a run of pure Python, but this run is compiled"
-    if not any((plan.compiled / "etcdpy").rglob("*.so")):
+    if not any(plan.compiled.glob("**/etcdpy/**/*.so")):
         return f"{plan.compiled} has no compiled build; `make build/compiled/.ready` creates one"
     return None
 
@@ -241,7 +241,7 @@ def _parser() -> argparse.ArgumentParser:
         "--beside", help="a commit or directory of etcdpy, in place of the real etcd"
     )
     parser.add_argument(
-        "--compiled", type=Path, help="also measure this compiled build, such as build/compiled"
+        "--compiled", type=Path, help="also measure build/compiled, or an unpacked package"
     )
     parser.add_argument("--release", default="", help="also measure this commit of etcdpy")
     parser.add_argument(

@@ -21,11 +21,10 @@ class UsualMember(Member):
 
     is_alone = False
 
-    def arguments(self) -> list[str]:
-        words = super().arguments()
-        if self.kind is Kind.ETCD:
-            return words
-        return [str(Path(sys.executable).with_name("etcdpy")), *words[len(self.kind.command()) :]]
+    def command(self) -> list[str]:
+        words = super().command()
+        script = Path(sys.executable).with_name("etcdpy")
+        return [str(script)] if words == Kind.ETCDPY.command() else words
 
 
 def seconds_to_health(member: Member) -> float:

@@ -105,7 +105,7 @@ class Member:
         self.log_path = directory / f"{name}.log"
         self.options = options
         self.limits = limits or Limits()
-        self.sources = ROOT  # where etcdpy is imported from
+        self.sources = ROOT  # where etcdpy is imported from, or an unpacked package
         self.clock: Path | None = None  # the file with its wall clock offset; etcdpy only
         self.resolv_conf: Path | None = None  # replaces /etc/resolv.conf; etcdpy only
         self.constants: dict[str, int] = {}  # overrides, by `module.NAME`; etcdpy only
@@ -160,10 +160,15 @@ class Member:
         """Whether the process was started and has exited."""
         return self._process is not None and not self.is_running
 
+    def command(self) -> list[str]:
+        """Return the command that starts the program, without flags."""
+        packaged = self.sources / "bin/etcdpy"
+        return [str(packaged)] if packaged.exists() else self.kind.command()
+
     def arguments(self) -> list[str]:
         """Return the whole command line."""
         return [
-            *self.kind.command(),
+            *self.command(),
             "--name",
             self.name,
             "--data-dir",
