@@ -140,6 +140,9 @@ def test_the_manual_the_scripts_and_the_licences_are_included(tree: Path) -> Non
     wheels = {path.stem for path in tree.rglob("site-packages/*.dist-info")}
     licensed = {path.parent.name for path in tree.glob("share/licenses/*/*")}
     assert {"python", "openssl", "libffi", "libuv", *wheels} <= licensed
+    for name in ("bcrypt", "cryptography", "pydantic-core"):
+        (crates,) = (tree / "share/licenses" / name).rglob("THIRDPARTY.yml")
+        assert "package_name: pyo3\n" in crates.read_text()
 
 
 def test_no_binary_needs_more_than_the_libraries_of_rhel_8(tree: Path) -> None:
@@ -180,6 +183,13 @@ def test_a_package_never_touches_the_build_in_use(
     run(*remove)
     assert link.readlink() == Path("other")
     assert sorted(os.listdir(link.parent)) == ["etcdpy", "other"]
+
+
+@pytest.mark.skipif(not os.environ.get("LAB"), reason="LAB does not name the deploy lab")
+def test_the_deb_is_installed_upgraded_to_and_rolled_back_on_real_systemd(dist: Path) -> None:
+    (deb,) = dist.glob("*.deb")
+    output = run(ROOT / "tests/deploy/package.sh", ROOT, env={**os.environ, "DEB": str(deb)})
+    assert re.search(r"^package: (\d+) of \1 checks hold", output, re.MULTILINE), output
 
 
 def test_the_quick_tests_and_conformance_pass_on_the_bundled_python(tree: Path) -> None:
@@ -229,7 +239,7 @@ def make_test_environment(tree: Path, folder: Path) -> Path:
 
 def test_every_locked_version_has_a_hash_and_no_host() -> None:
     pattern = r"#.*|[\w.-]+=[\w.=]+(\[sha256=\w{64}\]| --hash=sha256:\w{64})"
-    for name in ("build", "conda", "runtime"):
+    for name in ("build", "conda", "licences", "runtime"):
         lines = (ROOT / f"tools/package/locks/{name}.txt").read_text().splitlines()
         assert [line for line in lines if not re.fullmatch(pattern, line)] == []
 

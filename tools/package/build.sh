@@ -23,17 +23,18 @@ check_inputs() {
     git --no-pager diff --stat --exit-code HEAD >&2 || fail "only HEAD is built, so commit these changes first"
 }
 
-# micromamba checks downloads against the channel's hashes, but accepts other ones in the lock. This
-# compares the two without the Python that it has just installed.
-check_hashes() {
-    diff <(grep -oE '[0-9a-f]{64}' "$locks/conda.txt" | sort) \
-        <(sed -n 's/^    "sha256": "\(.*\)".*/\1/p' "$1"/conda-meta/*.json | sort) >&2 ||
-        fail "conda's packages differ from $locks/conda.txt"
+# install_locked LOCK PREFIX [FLAG...]
+install_locked() {
+    create -f "$locks/$1" -p "${@:2}"
+    # micromamba checks downloads against the channel's hashes, but accepts other ones in the lock.
+    # This compares the two without the Python that it has just installed.
+    diff <(grep -oE '[0-9a-f]{64}' "$locks/$1" | sort) \
+        <(sed -n 's/^    "sha256": "\(.*\)".*/\1/p' "$2"/conda-meta/*.json | sort) >&2 ||
+        fail "conda's packages differ from $locks/$1"
 }
 
 install_tools() {
-    create -p "$tools" -f "$locks/conda.txt"
-    check_hashes "$tools"
+    install_locked conda.txt "$tools"
     # mypyc checks the types, so it needs etcdpy's dependencies too.
     pip install --no-compile --require-hashes -r "$locks/build.txt" -r "$locks/runtime.txt"
 }
@@ -50,8 +51,7 @@ compile() {
 add_python() {
     # conda writes the prefix into libcrypto and Python. With the real one, every command would read
     # openssl.cnf and CAs from a temporary folder. /usr belongs to root, and has the host's time zones.
-    create -p "$conda" --relocate-prefix /usr -f "$locks/conda.txt"
-    check_hashes "$conda"
+    install_locked conda.txt "$conda" --relocate-prefix /usr
     mkdir -p "$tree"/{bin,python/bin,python/lib,share}
     cp "$conda/bin/python$py" "$python"
     cp -r "$conda/lib/python$py" "$lib"
@@ -72,7 +72,7 @@ add_wheels() {
 
 add_libraries() {
     # Only the libraries that something needs. Python finds them through its relative RPATH.
-    # GCC's libraries come from the host, as for any wheel.
+    # GCC's libraries are under the GPL. They come from the host, as for any wheel.
     find "$lib" -name '*.so' -exec env LD_LIBRARY_PATH="$conda/lib" ldd "$python" {} + |
         awk -v dir="$conda/" 'index($3, dir) == 1 && $1 !~ /libgcc_s|libstdc/ { print $3 }' |
         sort -u | xargs cp -Lt "$tree/python/lib"
@@ -98,7 +98,8 @@ add_documents() {
         deploy/etcdpy.{env,service} examples/curl "$tree")
     ln -sr "$site/etcdpy/docs" "$tree/docs"
     cp -r "$locks" "$tree/share"
-    records licences "$conda" "$tools" "$tree" "${embedded[@]}"
+    install_locked licences.txt "$work/licences" --no-deps
+    records licences "$conda" "$tools" "$tree" "$work/licences"
     # `etcdpy --version` prints this file.
     "$python" -IB - >"$tree/python/etcdpy-package.txt" <<END
 import platform, ssl

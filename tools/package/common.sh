@@ -9,8 +9,6 @@ py=3.13
 here=tools/package locks=tools/package/locks
 # Without --platform, pip picks wheels for the build machine's glibc.
 wheels=(--only-binary :all: --platform=manylinux{2014,_2_{17..28}}_x86_64)
-# Wheels contain these libraries without their licences, so the texts come from conda-forge.
-embedded=(libcrc32c libuv yaml zlib-ng)
 
 fail() { echo "package: $*" >&2; exit 1; }
 create() { micromamba create -q -y --no-pyc --override-channels -c conda-forge "$@"; }

@@ -4,8 +4,9 @@
 
 # The build string excludes the free-threaded Python. The old sysroot keeps the compiled modules
 # from needing the build machine's glibc.
-create -p "$tools" "python=$py.*=*_cp${py/./}" pip patchelf gcc_linux-64=14 sysroot_linux-64=2.17 \
-    "${embedded[@]}"
+create -p "$tools" "python=$py.*=*_cp${py/./}" pip patchelf gcc_linux-64=14 sysroot_linux-64=2.17
+# Wheels contain C libraries and Rust crates without their licences. conda-forge's builds have them.
+create -p "$work/licences" --no-deps libcrc32c libuv yaml zlib-ng bcrypt cryptography pydantic-core
 resolve() {
     pip install --dry-run --ignore-installed --target "$work/none" "${wheels[@]}" \
         --report "$work/report.json" "$@" >&2
@@ -13,9 +14,10 @@ resolve() {
 }
 
 records lock-conda "$tools" >"$work/conda.txt"
+records lock-conda "$work/licences" >"$work/licences.txt"
 records requirements pyproject.toml >"$work/requirements"
 # tzdata is for hosts without time zones.
 resolve -r "$work/requirements" tzdata >"$work/runtime.txt"
 resolve setuptools 'mypy<3' types-PyYAML types-protobuf >"$work/build.txt"
-cp "$work"/{conda,runtime,build}.txt "$locks"
+cp "$work"/{conda,licences,runtime,build}.txt "$locks"
 echo "Review and commit the changes in $locks."

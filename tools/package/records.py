@@ -41,14 +41,14 @@ def lock_pip(report: str) -> None:
     print(_HEADER, *sorted(lines), sep="\n")
 
 
-def copy_licences(conda: str, tools: str, tree: str, *embedded: str) -> None:
+def copy_licences(conda: str, tools: str, tree: str, embedded: str) -> None:
     """Collect the licence of each bundled package. Exits if one has none."""
     python, target = Path(tree, "python"), Path(tree, "share/licenses")
     shipped = {str(path.relative_to(python)) for path in python.glob("*/*")}
-    for record in _read_conda(conda):
-        if record["name"] in embedded or shipped & set(record["files"]):
-            texts = Path(record["extracted_package_dir"], "info/licenses")
-            shutil.copytree(texts, target / record["name"])
+    bundled = [record for record in _read_conda(conda) if shipped & set(record["files"])]
+    for record in bundled + _read_conda(embedded):
+        texts = Path(record["extracted_package_dir"], "info/licenses")
+        shutil.copytree(texts, target / record["name"])
     site = "lib/python{}.{}/site-packages".format(*sys.version_info)
     # The compiled modules contain mypyc's runtime.
     (mypy,) = Path(tools, site).glob("mypy-*.dist-info")
