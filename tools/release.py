@@ -48,7 +48,7 @@ def build(work: Path) -> list[Path]:
         **{k: v for k, v in os.environ.items() if k not in ("ETCDPY_COMPILE", "PYTHONPATH")},
         "SOURCE_DATE_EPOCH": _git("log", "-1", "--format=%ct"),
     }
-    packages = _build_packages(environment, work / "packages")  # first: it may lack a program
+    packages = build_packages(environment, work / "packages")  # first: it may lack a program
     export, pure, python = work / "export", work / "pure", work / "venv/bin/python"
     _git("archive", f"--output={work / 'head.tar'}", "--prefix=export/", "HEAD")
     _run(environment, work, "tar", "-xf", "head.tar")
@@ -64,9 +64,13 @@ def build(work: Path) -> list[Path]:
     return sorted(files, key=lambda path: path.name)
 
 
-def _build_packages(environment: Mapping[str, str], folder: Path) -> list[Path]:
+def build_packages(environment: Mapping[str, str], folder: Path) -> list[Path]:
+    """Build the files of `make package`, if possible or if FORMATS is set. Raises: ReleaseError."""
+    missing = [name for name in ("micromamba", "dpkg-deb", "rpmbuild") if not shutil.which(name)]
     if (platform.system(), platform.machine()) != ("Linux", "x86_64"):
-        print("release: leaving out the packages, which need x86-64 Linux", file=sys.stderr)
+        missing = ["x86-64 Linux"]
+    if missing and not environment.get("FORMATS"):
+        print(f"release: left out the packages, which need {', '.join(missing)}", file=sys.stderr)
         return []
     _run(environment, Path.cwd(), "tools/package/build.sh", folder)
     return list(folder.iterdir())

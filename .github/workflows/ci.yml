@@ -40,7 +40,7 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
-      - run: make release VERSION="${GITHUB_REF_NAME#v}"
+      - run: make release VERSION="${GITHUB_REF_NAME#v}" FORMATS='tar deb rpm'
       - uses: actions/upload-artifact@v4
         with:
           name: dist

@@ -96,6 +96,18 @@ def test_the_workflow_releases_the_tags_version_on_every_python(small: Path) -> 
     assert "release: VERSION is 1.2.4, but etcdpy/base/versions.py has 1.2.3" in done.stderr
 
 
+def test_without_their_tools_the_packages_are_left_out_unless_they_are_named(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]
+) -> None:
+    (tmp_path / "uname").symlink_to(shutil.which("uname"))
+    monkeypatch.setenv("PATH", str(tmp_path))
+    monkeypatch.chdir(ROOT)
+    assert release.build_packages({"PATH": str(tmp_path)}, tmp_path) == []
+    assert "left out the packages, which need" in capfd.readouterr().err
+    with pytest.raises(release.ReleaseError, match=r"build\.sh"):
+        release.build_packages({"PATH": str(tmp_path), "FORMATS": "tar"}, tmp_path)
+
+
 def test_older_wheels_of_the_version_are_replaced_and_other_versions_stay(tmp_path: Path) -> None:
     dist, built = tmp_path / "dist", tmp_path / "a-1.2.3-py3-none-any.whl"
     dist.mkdir()
