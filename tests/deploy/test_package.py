@@ -15,7 +15,8 @@ import pytest
 from etcdpy import __version__
 from tests.deploy.releasing import BUILD_DEADLINE_S, commit, copy_checkout
 from tests.harness.deadlines import LONG_DEADLINE_S
-from tests.harness.process import ROOT, tied_to_parent
+from tests.harness.process import ROOT, Kind, Member, tied_to_parent
+from tests.harness.secure import Files, SecureMember
 
 pytestmark = [pytest.mark.soak, pytest.mark.timeout(3 * BUILD_DEADLINE_S)]
 
@@ -56,12 +57,13 @@ def tree(dist: Path) -> Iterator[Path]:
 
 @pytest.fixture
 def debian(tmp_path: Path) -> Path:
-    """A root file system with only five of Debian's packages."""
+    """A root file system with only seven of Debian's packages."""
     if os.geteuid() != 0 or not shutil.which("apt-get"):
         pytest.skip("needs root on Debian")
     script = """
         umask 022
-        apt-get -o APT::Sandbox::User=root download libc6 libgcc-s1 libstdc++6 dash coreutils
+        apt-get -o APT::Sandbox::User=root download libc6 libgcc-s1 libstdc++6 \
+            bash libtinfo6 dash coreutils
         mkdir root; cd root
         mkdir -p usr/bin usr/lib usr/lib64 dev opt proc tmp var/lib/dpkg; ln -s usr/* .
         mknod -m 666 dev/null c 1 3
@@ -121,6 +123,30 @@ def test_a_link_works_and_a_copy_says_to_make_one(
     command.symlink_to(tree / folder / name)
     # The variables of another Python have no effect.
     assert "version: " in run(command, argument, env={"PYTHONHOME": str(tmp_path)}).lower()
+
+
+def test_a_command_under_a_lock_gets_variables_of_any_name(tree: Path, tmp_path: Path) -> None:
+    script = """
+        job() { printenv a.b; }; export -f job
+        env a.b=kept "$0" --endpoints "$1" lock name -- bash -c job
+    """
+    with Member(Kind.ETCDPY, tmp_path) as member:
+        member.sources = tree
+        assert run("bash", "-c", script, tree / "etcdctl", member.start().client_url) == "kept\n"
+
+
+@pytest.mark.parametrize("name", ["ca-certificates.crt", "own.pem; openssl rehash ."])
+def test_the_hosts_cas_are_trusted(tree: Path, tmp_path: Path, name: str) -> None:
+    files = Files.make(tmp_path / "files")
+    script = f"""
+        unset SSL_CERT_FILE SSL_CERT_DIR
+        mount -t tmpfs none /etc/ssl/certs; cd /etc/ssl/certs; cp {files.authority.path} {name}
+        "$0" --endpoints "$1" put key value
+    """
+    flags = files.server.flags("")
+    with SecureMember(Kind.ETCDPY, tmp_path, *flags, tls=files.context()) as member:
+        url = member.start().client_url
+        assert run("unshare", "--mount", "sh", "-ec", script, tree / "etcdctl", url) == "OK\n"
 
 
 def test_the_version_names_the_bundled_python_and_openssls(tree: Path) -> None:

@@ -76,6 +76,8 @@ add_libraries() {
     find "$lib" -name '*.so' -exec env LD_LIBRARY_PATH="$conda/lib" ldd "$python" {} + |
         awk -v dir="$conda/" 'index($3, dir) == 1 && $1 !~ /libgcc_s|libstdc/ { print $3 }' |
         sort -u | xargs cp -Lt "$tree/python/lib"
+    # The host's CA directory. Its openssl.cnf is not read, because that may need a patched OpenSSL.
+    LC_ALL=C sed -i 's|/usr/ssl/certs|/etc/ssl/certs|' "$tree"/python/lib/libcrypto.so*
     # conda's compiler makes our modules search the build folder for libraries, even for libc.
     find "$site"/etcdpy* -name '*.so' -exec "$tools/bin/patchelf" --set-rpath "\$ORIGIN" {} +
     # Not the wheels' libraries: strip can break a file that auditwheel has patched.
@@ -172,7 +174,7 @@ Release: $build
 Summary: $summary
 License: Apache-2.0 and others
 AutoReqProv: no
-Requires: libc.so.6(GLIBC_2.28)(64bit), libstdc++.so.6()(64bit)
+Requires: /bin/bash, libc.so.6(GLIBC_2.28)(64bit), libstdc++.so.6()(64bit)
 %global __os_install_post %nil
 %global _build_id_links none
 %global _binary_payload w6.gzdio
