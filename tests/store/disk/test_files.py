@@ -213,6 +213,8 @@ def test_a_python_without_the_flag_does_not_block_either(tmp_path, monkeypatch) 
     assert files.read_cached(empty, -1, 8) is None
     files.close(handle)
     files.close(empty)
+    with pytest.raises(OSError, match="Bad file descriptor"):
+        files.read_cached(-1, 0, 1)
 
 
 def test_a_failed_read_raises_an_error(tmp_path: Path) -> None:
