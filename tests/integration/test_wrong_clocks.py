@@ -93,6 +93,8 @@ def test_a_member_starts_wrong_is_elected_and_outlives_a_voter(tmp_path, offset_
         wrong, lost, _ = cluster.members
         wrong.move_clock(-time.time() + 60 if offset_s == "1970" else offset_s)
         locks = start(cluster)
+        uptime = wrong.request("GET", "/v2/stats/self").json()["leaderInfo"]["uptime"]
+        assert not {"-", "h"} & {*uptime}
         cluster.identify()
         with Client([cluster.leader().client_url]) as client:
             client.maintenance.move_leader(int(wrong.id, 16))
