@@ -5,6 +5,7 @@
    silent voter keeps its last reading, and a clock from before this release has no vote.
 3. In doubt, a TTL starts at the later time and ends by the earlier one. It can then last too long,
    but not too short. Doubt is a tie, or a reading from before a local jump.
+4. In doubt, the time of the last SYNC keeps running, so a clock that is behind cannot stop expiry.
 """
 
 from typing import Final
@@ -21,6 +22,8 @@ from etcdpy.tree.tree import Tree
 DOUBT_NS_MAX: Final = 24 * 3600 * NS_PER_S
 #: The clocks are compared again once the local one has moved this far, by running or by a jump.
 _REUSE_NS: Final = NS_PER_S // 10
+#: The time of a SYNC can be this far ahead, because a leader near the median uses its own clock.
+_SYNC_ERROR_NS: Final = 2 * DIFFERENCE_MAX_NS
 
 
 class ClusterClock:
@@ -40,6 +43,7 @@ class ClusterClock:
         self._valid_at: dict[int, int] = {}  # the `own_ns` with which each is known to hold
         self._reused_from_ns = self._reused_until_ns = 0  # by the local clock
         self._earliest_ns = self._latest_ns = 0  # the corrections of the local clock
+        self._log_offset_ns = 0  # the log's time minus our slowed steady clock
 
     def now_ns(self) -> int:
         """Return the time from which a TTL counts, in Unix nanoseconds."""
@@ -101,8 +105,11 @@ class ClusterClock:
         synced_ns = self._tree.expiry.outages.synced_ns
         likely_ns = max(sorted(votes)[low][0], synced_ns)
         latest_ns = min(sorted(map(max, votes))[high], likely_ns + DOUBT_NS_MAX)
+        slow_ns = (now_ns - own_ns) * 999 // 1000  # our steady clock may run fast
+        running_ns = min(max(synced_ns - _SYNC_ERROR_NS, slow_ns + self._log_offset_ns), latest_ns)
+        self._log_offset_ns = running_ns - slow_ns
         # If doubt set the log's time back, its return would count as an outage of that length.
-        floor_ns = max(min(synced_ns, latest_ns), RELEASED_NS)
+        floor_ns = max(min(synced_ns, latest_ns), running_ns, RELEASED_NS)
         return max(sorted(map(min, votes))[low], floor_ns), latest_ns
 
 

@@ -95,6 +95,37 @@ def test_the_log_keeps_a_tie_from_starting_a_ttl_before_the_leaders_time():
     assert machines.ping(silent=[2], after_s=5) == (0, -5)
 
 
+@pytest.mark.parametrize("error", [-HOUR, -YEAR])
+@pytest.mark.parametrize("wrong", [0, 1])
+def test_keys_still_expire_in_a_tie_with_a_clock_that_falls_behind(wrong, error):
+    machines = Machines(0, 0)
+    for _ in range(200):
+        machines.tree.expiry.outages.synced_ns = machines.clock.passed_ns()
+        machines.read()
+        machines.errors[wrong] = error
+        start, end = machines.ping(after_s=5)
+        assert -4 < end <= start == 0
+
+
+def test_a_tie_does_not_follow_a_steady_clock_that_runs_fast():
+    machines = Machines(0, 0)
+    for _ in range(200):
+        machines.tree.expiry.outages.synced_ns = machines.clock.passed_ns()
+        machines.read()
+        machines.errors[0] += 0.05
+        machines.steady_ns += S // 20
+        assert machines.ping(after_s=100)[1] <= 1
+
+
+def test_a_tie_does_not_bring_back_a_time_that_was_corrected():
+    machines = Machines(HOUR, HOUR)
+    for errors in ([HOUR, HOUR], [0, 0], [0, 0], [0, HOUR]):
+        machines.tree.expiry.outages.synced_ns = machines.clock.passed_ns()
+        machines.errors = errors
+        machines.ping()
+    assert machines.read() == (HOUR, 0)
+
+
 def test_a_wrong_clock_that_was_frozen_starts_no_ttl_early():
     machines = Machines(-HOUR, 0, 0)
     machines.true_ns += 15 * S
