@@ -120,7 +120,8 @@ class Client(V2Client):
         with ExitStack() as stack:
             for client in clients:
                 client._request_timeout_s *= count  # noqa: SLF001 - a copy of this object
-                client.keep_alive = stack.enter_context(closing(http1.KeepAlive()))
+                if count > 1:  # a write fails if a proxy that reloads closes its kept connection
+                    client.keep_alive = stack.enter_context(closing(http1.KeepAlive()))
             yield clients
 
     def try_https(self, endpoints: Sequence[str]) -> None:

@@ -45,22 +45,24 @@ def import_keys(invocation: Invocation) -> None:
     given = invocation.options.given
     is_snapshot = "snap" in given or not invocation.arguments
     for flag in IMPORT_FLAGS if is_snapshot else SNAPSHOT_FLAGS:
-        if flag.name in given:
+        if flag.name in given and flag.name != "c":
             needed = "a file from export, without --snap" if is_snapshot else "--snap"
             raise ArgumentsError(f"--{flag.name} needs {needed}")
+    writer_count = min(invocation.options.number("c"), _WRITERS_MAX)
+    if writer_count < 1:
+        raise CtlError(f"-c must be at least 1, got {writer_count}")
     if is_snapshot:
-        _import_snapshot(invocation)
+        _import_snapshot(invocation, writer_count)
     else:
         from etcdpy.cli.etcdctl.v2 import trees
 
-        trees.import_file(invocation)
+        # More writers can exceed a rate limit, or the connection limit of a proxy.
+        trees.import_file(invocation, writer_count if "c" in given else 1)
 
 
-def _import_snapshot(invocation: Invocation) -> None:
+def _import_snapshot(invocation: Invocation, writer_count: int) -> None:
     """Import all keys. Hidden keys are included only if `--hidden` names them."""
-    name, writer_count = invocation.options.text("snap"), invocation.options.number("c")
-    if writer_count < 1:
-        raise CtlError(f"-c must be at least 1, got {writer_count}")
+    name = invocation.options.text("snap")
     if not name:
         raise CtlError("no snapshot file provided (use --snap)")
     try:
@@ -75,7 +77,7 @@ def _import_snapshot(invocation: Invocation) -> None:
     keys = [key for node in nodes for key in _keys_in(node)]
     client = invocation.client
     client.deadline_s = None  # a large import can take any amount of time
-    writer_count, failed = min(writer_count, _WRITERS_MAX), Event()
+    failed = Event()
     with ThreadPoolExecutor(writer_count) as pool:
         shares = [keys[first::writer_count] for first in range(writer_count)]
         writers = [pool.submit(_write, client, share, failed) for share in shares if share]

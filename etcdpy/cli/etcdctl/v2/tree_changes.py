@@ -31,8 +31,6 @@ NOT_A_DIRECTORY: Final = "104:"
 CONFLICTS: Final = (NOT_FOUND, "101:", "102:", NOT_A_DIRECTORY, "105:")
 _NOT_EMPTY: Final = "108:"
 LOSSY: Final = -1
-#: Each writer is a thread with a connection. A member commits their writes with one disk sync.
-_WRITERS_MAX: Final = 16
 #: The name that a POST gives to a node, and the directory before it.
 _IN_ORDER: Final = re.compile(rb"(.*/)\d{20}/?", re.DOTALL)
 
@@ -187,13 +185,15 @@ def _removals(names: set[bytes], current: Nodes) -> list[Change]:
     return [Change(name, None, current[name]) for name in sorted(names, reverse=True)]
 
 
-def write_changes(client: Client, changes: list[Change], counts: ChangeCounts) -> None:
-    """Write several changes at a time, and stop at a conflict. Raises: CtlError, RequestError."""
+def write_changes(
+    client: Client, changes: list[Change], counts: ChangeCounts, writer_count: int
+) -> None:
+    """Write the changes, and stop at a conflict. Raises: CtlError, RequestError."""
     for change in changes:
         if not is_text(change.key):
             raise CtlError(f"--prune cannot remove {shown(change.key)}, whose name is not UTF-8")
     progress, errors = Progress("{} keys".format), list[BaseException]()
-    for change, outcome in _write_concurrently(client, changes):
+    for change, outcome in _write_concurrently(client, changes, writer_count):
         if error := outcome.exception():
             errors.append(error)
         elif outcome.result():
@@ -206,7 +206,9 @@ def write_changes(client: Client, changes: list[Change], counts: ChangeCounts) -
         raise errors[0]
 
 
-def _write_concurrently(client: Client, changes: list[Change]) -> Iterator[_Started]:
+def _write_concurrently(
+    client: Client, changes: list[Change], writer_count: int
+) -> Iterator[_Started]:
     """Yield the started changes in order, until one has failed.
 
     The caller must wait for each outcome, because the next change uses the same client.
@@ -228,10 +230,10 @@ def _write_concurrently(client: Client, changes: list[Change]) -> Iterator[_Star
         print(text, file=sys.stderr)
         return False
 
-    count = min(_WRITERS_MAX, len(changes))
-    with client.for_threads(count) as clients, ThreadPoolExecutor(_WRITERS_MAX) as pool:
+    count = min(writer_count, len(changes))
+    with client.for_threads(count) as clients, ThreadPoolExecutor(writer_count) as pool:
         for change, own in zip(changes, cycle(clients)):
-            if len(pending) == _WRITERS_MAX:
+            if len(pending) == writer_count:
                 yield (oldest := pending.popleft())
                 if oldest[1].exception():
                     break

@@ -65,7 +65,7 @@ def export(invocation: Invocation) -> None:
         print("Hidden keys, whose names begin with _, need --hidden", file=sys.stderr)
 
 
-def import_file(invocation: Invocation) -> None:
+def import_file(invocation: Invocation, writer_count: int) -> None:
     """Write the keys and directories in a file to the cluster."""
     name, options = _argument(invocation, "import", "file", "- is stdin"), invocation.options
     prefix, wanted, is_complete = _read_file(invocation, name)
@@ -79,7 +79,7 @@ def import_file(invocation: Invocation) -> None:
     else:
         if prunes and not (is_complete or options.is_on("yes")):
             confirm_prune(name, (change for change in changes if change.value is None))
-        write_changes(client, changes, counts)
+        write_changes(client, changes, counts, writer_count)
     print(counts.summary(is_dry_run=is_dry_run))
 
 

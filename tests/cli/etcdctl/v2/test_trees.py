@@ -220,6 +220,23 @@ def test_a_directory_that_expires_meanwhile_does_not_become_permanent(ctl, monke
     assert ctl("ls", "/brief") == ""
 
 
+def test_by_default_each_write_has_the_only_connection(ctl, monkeypatch):
+    """A proxy may limit the connections of a client, and closes idle ones when it reloads."""
+    connect, sockets = http1._connect, []
+
+    def connect_alone(*given):
+        assert all(one.fileno() == -1 for one in sockets)
+        sockets.append(connect(*given))
+        return sockets[-1]
+
+    monkeypatch.setattr(http1, "_connect", connect_alone)
+    keys = {f"/alone/key{number}": "1" for number in range(20)}
+    text = json.dumps({"prefix": "/alone/", "keys": keys})
+    assert load(ctl, text).startswith("20 added")
+    assert len(sockets) > 20
+    assert "-c must be at least 1" in load(ctl, text, "-c=0", code=1)
+
+
 def test_keys_are_written_concurrently(ctl, monkeypatch):
     barrier, put = Barrier(4, timeout=DEADLINE_S), tree_changes.put_once
 
@@ -230,7 +247,7 @@ def test_keys_are_written_concurrently(ctl, monkeypatch):
 
     monkeypatch.setattr(tree_changes, "put_once", put_together)
     keys = {"/together/": ""} | {f"/together/key{number}": "1" for number in range(4)}
-    assert load(ctl, json.dumps({"keys": keys})).startswith("5 added")
+    assert load(ctl, json.dumps({"keys": keys}), "-c=4").startswith("5 added")
 
 
 @pytest.mark.parametrize(("idle_s_max", "is_reused"), [(float("inf"), True), (0, False)])
@@ -240,7 +257,7 @@ def test_an_import_reuses_a_connection_unless_it_was_idle(ctl, monkeypatch, idle
     monkeypatch.setattr(http1, "_IDLE_S_MAX", idle_s_max)
     top = f"/reused-{is_reused}/"
     keys = {f"{top}key{number}": "1" for number in range(40)}
-    assert load(ctl, json.dumps({"prefix": top, "keys": keys})).startswith("40 added")
+    assert load(ctl, json.dumps({"prefix": top, "keys": keys}), "-c=16").startswith("40 added")
     assert (len(calls) < 20) == is_reused
 
 
@@ -249,7 +266,7 @@ def test_directories_and_in_order_keys_are_written_in_order(ctl):
     directories = [f"/ordered/{name}/" for name in "abcdefghij"]
     keys = dict.fromkeys([*queue, *directories, *(f"{one}key" for one in directories)], "")
     text = {"prefix": "/ordered/", "keys": keys, "ttls": dict.fromkeys(directories, 9000)}
-    assert load(ctl, json.dumps(text)).startswith("60 added")
+    assert load(ctl, json.dumps(text), "-c=16").startswith("60 added")
     *timed, last = ctl.json("ls", "--recursive", "--sort", "/ordered")["node"]["nodes"]
     assert all("ttl" in node for node in timed)
     indexes = [node["createdIndex"] for node in last["nodes"]]
@@ -265,7 +282,7 @@ def test_a_failed_import_counts_every_write_and_removes_nothing(ctl, monkeypatch
         tree_changes.write_changes(*arguments)
 
     monkeypatch.setattr(trees, "write_changes", write_late)
-    shown = load(ctl, json.dumps({"prefix": "/failed/", "keys": keys}), "--prune", code=1)
+    shown = load(ctl, json.dumps({"prefix": "/failed/", "keys": keys}), "--prune", "-c=16", code=1)
     stored = tree(ctl, "/failed")
     count = [*stored.values()].count(("ours", False))
     assert shown.startswith(f"{count} changes were applied before the error\n")
