@@ -457,7 +457,6 @@ def run_with_password_file(words: str, variable: str, text: str) -> int:
         ("--config-file=c.yml --root-password-file=", "", ""),
         ("--config-file=c.yml --root-password-file=pw", "", ""),
         ("--config-file=c.yml --root-password-file=pw", "", "root-password-file: ''"),
-        ("--config-file=c.yml --root-password-file=pw", "", "root-password-file: other"),
     ],
 )
 def test_a_root_password_file_that_would_be_ignored_stops_the_start(
@@ -475,6 +474,7 @@ def test_a_root_password_file_that_would_be_ignored_stops_the_start(
         ("--config-file=c.yml", "", "root-password-file: ''", ""),
         ("--config-file=c.yml --root-password-file=./pw", "", "root-password-file: pw", "pw"),
         ("--config-file=c.yml --root-password-file=", "", "root-password-file: pw", "pw"),
+        ("--config-file=c.yml --root-password-file=other", "", "root-password-file: pw", "pw"),
         ("--config-file=c.yml", "other", "root-password-file: pw", "pw"),
     ],
 )

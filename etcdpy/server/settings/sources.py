@@ -285,7 +285,7 @@ def check_root_password_file(line: CommandLine, config_path: str, used: str) -> 
         raise ConfigError(
             f"--{flag} is empty; name a file, or leave the flag out to run without a password"
         )
-    if config_path and wanted and not (used and os.path.realpath(used) == os.path.realpath(wanted)):
+    if config_path and wanted and not used:
         raise ConfigError(
             f"--{flag} has no effect beside a configuration file; set '{flag}: {wanted}' in"
             f" {config_path}, or remove the flag"
