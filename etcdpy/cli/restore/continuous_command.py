@@ -74,8 +74,6 @@ def _show_state(action: str, restored: Restored, data_dir: str, *v3_lines: str) 
         say(f"{action} the state at {format_time_ms(restored.moment.time_ms)} into {data_dir}")
         say(restored.v2_line)
         return
-    if restored.v2_line:  # not after the next line, because scripts may read the one that follows
-        say(restored.v2_line)
     for line in (f"{action} {restored.moment} into {data_dir}", restored.contents, *v3_lines):
         say(line)
 

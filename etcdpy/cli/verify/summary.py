@@ -18,15 +18,12 @@ def show_summary(report: Report, store: Store, tree: Tree | None, bumped: int) -
             next(work)
     except StopIteration as done:
         checksum = done.value
-    is_v2_first = tree is not None and has_only_v2_data(store, tree)
-    if is_v2_first:
+    if tree is not None and has_only_v2_data(store, tree) and is_terminal():
         report.show(describe_v2(tree))
-        if is_terminal():
-            return
+        return
     report.show(f"revision: {store.revision}")
     report.show(f"compacted revision: {store.compacted}")
     report.show(f"keys: {len(store.live)}")
     report.show(f"leases: {len(store.leases)}")
-    if not is_v2_first:
-        report.show(describe_v2(tree))
+    report.show(describe_v2(tree))
     report.show(f"hash: {checksum}")

@@ -1,7 +1,7 @@
 """Decides which API the commands that describe a stored state put first.
 
-With only v2 data, the number of v2 nodes comes first, and a terminal is spared the v3 revision,
-which says nothing then. A pipe or a file still gets every line about v3, for scripts that read it.
+With only v2 data, a terminal shows the number of v2 nodes in place of the v3 revision, which says
+nothing then. A pipe or a file always gets the same lines in the same order, for scripts.
 """
 
 import sys

@@ -1,4 +1,4 @@
-"""With only v2 data, `verify`, `backup list` and `restore` put v2 first, and break no script."""
+"""With only v2 data, `verify`, `backup list` and `restore` hide v3, but only on a terminal."""
 
 import io
 import json
@@ -53,14 +53,14 @@ def test_the_check_of_a_backup_begins_with_v2() -> None:
     shown, piped = lines_of("verify backup", Terminal), lines_of("verify backup")
     assert shown[:2] == ["v2 nodes: 2", f"{FIRST}: {BEGIN} to {END}: replayed"]
     span = f"revision 1 at {BEGIN} to revision 1 at {END}"
-    assert piped == ["v2 nodes: 2", f"{FIRST}: {span}: replayed", *shown[2:]]
+    assert piped == [f"{FIRST}: {span}: replayed", *shown[2:]]
 
 
 def test_the_totals_begin_with_v2_although_a_restore_has_raised_the_revision() -> None:
     lines_of("restore backup")
     shown, piped = lines_of("verify new", Terminal), lines_of("verify new")
     assert shown[-2:] == ["v2 nodes: 2", "result: intact"]
-    names = ["v2 nodes", "revision", "compacted revision", "keys", "leases", "hash", "result"]
+    names = ["revision", "compacted revision", "keys", "leases", "v2 nodes", "hash", "result"]
     assert [line.partition(":")[0] for line in piped[len(shown) - 2 :]] == names
 
 
@@ -81,9 +81,8 @@ def test_a_restore_shows_no_revision_on_a_terminal(flag: str, action: str) -> No
     assert shown[-1] == f"  --timeline {FIRST} --to-index 2 --new-revision 2000000000"
 
 
-def test_a_script_gets_every_line_of_a_restore_after_that_about_v2() -> None:
+def test_a_script_gets_every_line_of_a_restore() -> None:
     assert lines_of("restore backup")[1:-2] == [
-        "v2 nodes: 2",
         f"Restored revision 1 at {END} into new",
         "v3 keys: 0, leases: 0, v3 users: 0 (authentication disabled), v2 keys and directories: 2",
         "The new revision is 2000000000, and all earlier history is compacted.",

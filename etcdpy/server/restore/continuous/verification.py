@@ -56,7 +56,7 @@ class BackupVerdict(NamedTuple):
 def verify_backup(url: str, key: Key | None, report: Callable[[str], None]) -> BackupVerdict:
     """Check all timelines at `url`. `report` gets a line for each replayed range.
 
-    If the newest state has only v2 data, a line about that data precedes the line of its range.
+    If the newest state has only v2 data, a terminal gets a line about it before that of its range.
 
     Raises: ConfigError if there is no backup or the key does not fit the newest timeline;
         FatalError if the target or the temporary directory fails.
@@ -165,7 +165,7 @@ class _TimelineCheck:
                 count = len(self._found)
                 self._check_range(loader, span)
                 result = "replayed" if len(self._found) == count else "FAILED"
-                if self._v2_line and is_newest and span is spans[-1]:
+                if self._v2_line and is_newest and span is spans[-1] and is_terminal():
                     self._report(self._v2_line)
                 self._report(f"{catalog.timeline}: {self._describe(span)}: {result}")
         self._record_unexpired()
