@@ -7,12 +7,14 @@ from unittest.mock import Mock
 import pytest
 
 from etcdpy.base.problems import Name, Problem
+from etcdpy.cli.etcdctl.commands.healing.status import render
 from etcdpy.consensus.messages import Role
 from etcdpy.server.engine.disk_space import Room
 from etcdpy.server.monitoring import condition_log, problem_rules, process_stats
 from etcdpy.server.settings.config import Config
 from etcdpy.tree.stored_membership import Member
 from tests.harness.virtual_time import run_virtual
+from tests.server.monitoring.report.samples import merge, sample
 
 SOUND = {
     "member_id": 1,
@@ -106,3 +108,11 @@ def test_systemd_and_the_log_show_a_problem_until_it_ends(monkeypatch, caplog):
         log.note_problems(problems)
     assert statuses == [r"serving, but it is\x0alate; set it", "serving"]
     assert sum("has a problem" in line for line in caplog.messages) == 1
+
+
+def test_a_rolling_restart_that_changes_a_flag_can_wait_for_empty_advice():
+    report = merge(sample()._replace(problems=[Problem(Name.ACCESS, "the flags differ")]))
+    assert report["advice"] == []
+    assert [*render(report)][-2:] == ["Other problems:", "- the flags differ."]
+    split = merge(sample()._replace(problems=[Problem(Name.SPLIT, "two clusters")]))
+    assert (split["advice"], split["other_problems"]) == (["two clusters."], [])

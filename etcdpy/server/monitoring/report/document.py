@@ -86,17 +86,20 @@ def describe_cluster(
 def _describe_problems(
     parts: Sequence[Part], leader: Sample | None, size: int, situation: Situation, viewer: Viewer
 ) -> dict[str, Any]:
-    """Return all `problems`, and as `advice` those about which an operator must do something."""
+    """Return all `problems`, and the texts of `advice` and `other_problems`.
+
+    A script may wait for empty `advice` between restarts, so it omits states like differing flags.
+    """
     samples = {part.member: part.outcome for part in parts if isinstance(part.outcome, Sample)}
     reported = merge_problems(list_reported(parts)) if viewer.is_root else []
     space = (*_advise_on_space(parts, leader), *_advise_on_v2_quota(parts))
     advised = [*situation.remedies, *(Problem(Name.ALARM, "", text) for text in space)]
-    if any(one.name == Name.SPLIT for one in reported):  # the missing machines already run
-        advised = [one for one in advised if one.name != Name.SIZE]
+    if split := [one for one in reported if one.name == Name.SPLIT]:  # the missing machines run
+        advised = [one for one in advised if one.name != Name.SIZE] + split
     for member, sample in samples.items():
         advised += memory_use.check(names_of([member]), *sample.memory)
-    advised += reported
-    problems = [*check_members(parts, leader, size, situation), *advised]
+    others = [one for one in reported if one not in split]
+    problems = [*check_members(parts, leader, size, situation), *advised, *others]
     for kind, _ in _merge_alarms({member.id: sample for member, sample in samples.items()}):
         cause = f"the {ALARM_NAMES.get(kind, 'UNKNOWN')} alarm is active"
         remedy = "" if kind == NOSPACE else f"see {MANUAL}/runbooks/corrupt-alarm.md"
@@ -104,9 +107,14 @@ def _describe_problems(
     if not viewer.is_root:
         problems.append(_HIDDEN_PROBLEMS)
     return {
-        "advice": [one.text.rstrip(".") + "." for one in advised if one.name not in OFTEN_CHOSEN],
+        "advice": _to_sentences(advised),
+        "other_problems": _to_sentences(others),
         "problems": [one.to_json() for one in merge_problems(problems)],
     }
+
+
+def _to_sentences(problems: list[Problem]) -> list[str]:
+    return [one.text.rstrip(".") + "." for one in problems if one.name not in OFTEN_CHOSEN]
 
 
 def _describe_member(part: Part, leader: Sample | None, *, has_alarm: bool) -> dict[str, Any]:

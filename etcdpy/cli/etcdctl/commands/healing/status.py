@@ -124,6 +124,8 @@ def render(report: Document) -> Iterator[str]:
     notes += (_describe_alarm(alarm, members) for alarm in rows_of(report, "alarms"))
     if notes:
         yield from ("", *notes)
+    if others := advice_of(report, "other_problems"):
+        yield from ("", "Other problems:", *(f"- {text}" for text in others))
     if advice := advice_of(report):
         yield from ("", "What to do:", *(f"- {text}" for text in advice))
 

@@ -165,9 +165,9 @@ def describe_alarm(alarm: Document) -> str:
     return f"{title}: {cause}" if cause else f"{title} on member {text_of(alarm, 'member_id')}"
 
 
-def advice_of(report: Document) -> list[str]:
+def advice_of(report: Document, field: str = "advice") -> list[str]:
     """Return the steps that an operator must take."""
-    advice = report.get("advice")
+    advice = report.get(field)
     return [safe_text(str(text)) for text in advice] if isinstance(advice, list) else []
 
 
@@ -198,6 +198,7 @@ def _overview(report: Document, width: int | None) -> list[Line]:
     lines = _summary(report, totals if isinstance(totals, dict) else {})
     lines += [Line(describe_alarm(alarm), Style.PROBLEM) for alarm in rows_of(report, "alarms")]
     lines += [Line(text, Style.PROBLEM) for text in advice_of(report)]
+    lines += [Line(text, Style.PROBLEM) for text in advice_of(report, "other_problems")]
     if isinstance(backup, dict):
         lines.append(_backup_line(backup))
     if report.get("is_complete") is False:
