@@ -35,6 +35,7 @@ OTHER_FLAGS = {
     "ignore-preflight-errors",
     "no-deps",  # of pip
     "http1",  # of curl, as `--http1.1`
+    "ignore-missing",  # of sha256sum
     "spider",  # of wget
     *("no-block", "now"),  # of systemctl
     "slurpfile",  # of jq
