@@ -11,6 +11,7 @@ from itertools import count
 import pytest
 
 from etcdpy import Client
+from tests.harness.client import Connection
 from tests.harness.cluster import Cluster
 from tests.harness.deadlines import DEADLINE_S
 from tests.harness.metrics import metrics
@@ -95,6 +96,9 @@ def test_a_member_starts_wrong_is_elected_and_outlives_a_voter(tmp_path, offset_
         locks = start(cluster)
         uptime = wrong.request("GET", "/v2/stats/self").json()["leaderInfo"]["uptime"]
         assert not {"-", "h"} & {*uptime}
+        with Connection(wrong.peer_url) as peer:
+            probed = datetime.fromisoformat(peer.request("GET", "/raft/probing").json()["Now"])
+        assert abs(probed.timestamp() - time.time()) > HOUR_S / 2  # it shows the wrong clock
         cluster.identify()
         with Client([cluster.leader().client_url]) as client:
             client.maintenance.move_leader(int(wrong.id, 16))

@@ -7,6 +7,7 @@ Source: spec/v2/observability.md sections 1, 2 and 4 to 6, spec/v2/members.md se
 """
 
 import logging
+import time
 import zlib
 
 from etcdpy.base.condition import header_of
@@ -93,7 +94,7 @@ async def get_probing(backend: Backend, exchange: Exchange) -> Response:
 
     A request that names its sender, which etcd's does not, also learns which member responds.
     """
-    now, headers = gojson.format_time(backend.now_ns()), TEXT_TYPE
+    now, headers = gojson.format_time(time.time_ns()), TEXT_TYPE  # not the time of the cluster
     if exchange.header(SENDER):
         headers += f"{CLUSTER_ID}: {backend.cluster_id:x}\r\n".encode()
         headers += f"{SENDER}: {backend.member_id:x}\r\n".encode()
