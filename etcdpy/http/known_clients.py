@@ -20,16 +20,6 @@ def is_command_line(head: Head) -> bool:
     return agent.startswith(("curl/", "Wget")) and not is_default_nginx(head)
 
 
-def may_be_proxy(head: Head) -> bool:
-    """Return whether the client may be a proxy that tries the next member only without a response.
-
-    nginx by default asks to close each connection, and the v2 proxies of etcd and etcdpy add
-    `X-Forwarded-For`. HAProxy, which can retry after a 503, by default does neither.
-    """
-    headers = head.fields.headers
-    return headers.get("Connection") == "close" or "X-Forwarded-For" in headers
-
-
 def is_default_nginx(head: Head) -> bool:
     """Return whether the client is nginx at its defaults, which moves on only without a response.
 

@@ -111,7 +111,10 @@ def test_a_library_has_no_fault_that_it_does_not_have_on_etcd_or_on_the_previous
 @pytest.mark.parametrize(
     ("name", "state"),
     [
-        *product(HTTP_CLIENTS, [Unready.JOINING, Unready.SUSPENDED]),
+        # A renamed curl looks like a library, and `--retry` alone repeats no closed connection.
+        *product(
+            sorted(HTTP_CLIENTS.keys() - {"curl-named"}), [Unready.JOINING, Unready.SUSPENDED]
+        ),
         *product(["nginx", "curl-named"], [Unready.FULL]),  # the others retry only a 503
     ],
     ids=str,

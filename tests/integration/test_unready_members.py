@@ -33,6 +33,7 @@ API_REQUESTS = [
     ("PUT", "/v2/keys/a?value=1"),
     ("GET", "/v2/raw/a"),
     ("POST", "/v3/kv/range"),
+    ("GET", "/version"),  # Patroni's first request in v3
 ]
 SCRIPT = """
 until curl -s "$1/v2/machines" | grep .; do sleep 0.2; done
@@ -94,19 +95,13 @@ def test_python_etcd_leaves_a_joining_or_suspended_member(closed) -> None:
     write_with_python_etcd(*closed, PATIENCE_S)
 
 
-def test_a_joining_or_suspended_member_cuts_off_its_503(closed) -> None:
-    """HAProxy and urllib3 retry after the status, and Patroni after the broken body."""
+def test_a_joining_or_suspended_member_closes_the_connections_of_api_requests(closed) -> None:
+    """Libraries keep their connections alive, and report another error after any response byte."""
     for method, path in API_REQUESTS:
+        with pytest.raises(ConnectionError):  # neither a response nor a timeout
+            closed[1].request(method, path, deadline_s=DEADLINE_S)
         request = raw_http.request(method.encode(), path.encode(), is_last=False)
-        reply = raw_http.exchange(closed[1].client_port, request)
-        assert (reply.status, reply.body) == (503, b"")
-        assert b"\r\nContent-Length: 1\r\n" in reply.data
-
-
-def test_a_program_that_waits_for_the_version_gets_a_connection_error(closed) -> None:
-    """That is also Patroni's first request in v3."""
-    with pytest.raises(ConnectionError):
-        closed[1].request("GET", "/version", deadline_s=DEADLINE_S)
+        assert raw_http.exchange(closed[1].client_port, request).data == b""
 
 
 @pytest.mark.skipif(shutil.which("curl") is None, reason="curl is not on PATH")

@@ -8,7 +8,8 @@ import shutil
 import socket
 import subprocess
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -28,7 +29,7 @@ defaults
 listen members
     bind 127.0.0.1:{port}
     balance roundrobin
-    retry-on conn-failure 503
+    retry-on {retry_on}
     option redispatch 1
     server first {first}
     server second {second}
@@ -43,6 +44,15 @@ listen members
     tcp-request content reject if WAIT_END
     server first {first}
     server second {second}
+"""
+NODE_LOOP = """
+const put = ([url, ...others]) => require("http")
+    .request(url, {method: "PUT"}, response => {
+        response.resume().on("end", () => process.stdout.write(`${response.statusCode}`));
+    })
+    .on("error", () => put(others))
+    .end();
+put(process.argv.slice(1));
 """
 
 #: Writes to a path, given the members and a directory. Returns whether the client saw a success.
@@ -82,9 +92,13 @@ def _address(member: Member) -> str:
     return f"127.0.0.1:{member.client_port}"
 
 
-def haproxy(members: Sequence[Member], path: str, directory: Path) -> bool:
-    with _proxy(["haproxy", "-db", "-f"], HAPROXY, members, directory / "haproxy") as url:
-        return _curl(url + path, "-A", "Patroni")
+def _haproxy(retry_on: str, *options: str) -> Write:
+    def write(members: Sequence[Member], path: str, directory: Path) -> bool:
+        text = HAPROXY.replace("{retry_on}", retry_on)
+        with _proxy(["haproxy", "-db", "-f"], text, members, directory / "haproxy") as url:
+            return _curl(url + path, *options)
+
+    return write
 
 
 def _nginx(lines: str, *options: str) -> Write:
@@ -116,27 +130,52 @@ def _retrying(write: Callable[[str], bool]) -> Write:
     return through_relay
 
 
-def _post_with_requests(url: str) -> bool:
-    """urllib3 repeats a POST for its status, if it is told to, but not after a broken response."""
+def _send_with_requests(method: str, url: str, **retry_options: object) -> bool:
     requests = pytest.importorskip("requests")
-    retry = requests.adapters.Retry(
-        status=3, read=0, status_forcelist=[503], allowed_methods=["POST"]
-    )
+    retry = requests.adapters.Retry(3, **retry_options)
     with requests.Session() as session:
         session.trust_env = False
         session.mount("http://", requests.adapters.HTTPAdapter(max_retries=retry))
         try:
-            return session.post(url, {"value": "1"}, timeout=DEADLINE_S).ok
+            return session.request(method, url, data={"value": "1"}, timeout=DEADLINE_S).ok
         except requests.RequestException:
             return False
 
 
+def _loop_with_requests(members: Sequence[Member], path: str, _directory: Path) -> bool:
+    requests = pytest.importorskip("requests")
+    with requests.Session() as session:
+        session.trust_env = False
+        for member in members:
+            with suppress(requests.ConnectionError):
+                return session.post(member.client_url + path, timeout=DEADLINE_S).ok
+    return False
+
+
+def _loop_with_node(members: Sequence[Member], path: str, _directory: Path) -> bool:
+    if shutil.which("node") is None:
+        pytest.skip("needs node: apt-get install nodejs")
+    urls = [member.client_url + path for member in members]
+    return subprocess.check_output(["node", "-e", NODE_LOOP, *urls], timeout=DEADLINE_S) == b"201"
+
+
+_RETRY_ANY = ("--retry", "3", "--retry-all-errors")
 HTTP_CLIENTS: dict[str, Write] = {
-    "haproxy": haproxy,
+    "haproxy": _haproxy("empty-response", "-A", "Patroni"),
+    "haproxy-curl": _haproxy("503"),
     "nginx": _nginx(""),
     "nginx-1.1": _nginx("proxy_http_version 1.1;", "-A", "Patroni"),
+    "nginx-keepalive": _nginx(
+        'proxy_http_version 1.1; proxy_set_header Connection "";', "-A", "Patroni"
+    ),
     "nginx-manual": _nginx(_from_manual("proxy_http_version", "proxy_next_upstream")),
-    "requests": _retrying(_post_with_requests),
+    "node-loop": _loop_with_node,
+    "requests": _retrying(
+        partial(_send_with_requests, "POST", status_forcelist=[503], allowed_methods=["POST"])
+    ),
+    "requests-retry": _retrying(partial(_send_with_requests, "PUT")),
+    "requests-loop": _loop_with_requests,
     "curl": _retrying(lambda url: _curl(url, "--retry", "3", "--no-fail")),
     "curl-named": _retrying(lambda url: _curl(url, "--retry", "3", "-A", "name")),
+    "curl-all-errors": _retrying(lambda url: _curl(url, *_RETRY_ANY, "-A", "name")),
 }
