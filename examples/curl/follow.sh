@@ -8,7 +8,7 @@ index_of() {  # an event; the shell's ${event#*...} would take quadratic time on
     printf '%s\n' "$1" | grep -o '"modifiedIndex":[0-9]*' | head -n 1 | tr -dc 0-9
 }
 
-seen=$2
+seen=${2-}
 if [ -z "$seen" ]; then
     v2_try "/raw$directory?quorum=true" || { status=$?; v2_report; exit "$status"; }
     seen=$v2_index

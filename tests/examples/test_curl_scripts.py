@@ -105,6 +105,10 @@ def test_a_script_that_keeps_trying_says_why(machine: Reader, line: str) -> None
     wait_for_text(machine, "errors", "Failed to connect", 2)
 
 
+def test_follow_needs_no_index_in_a_shell_that_rejects_unset_variables(machine: Reader) -> None:
+    assert "Failed to connect" in machine.cron("sh -u follow.sh /d 2>&1 || true").finish()
+
+
 def test_a_service_registers_after_the_write_of_the_production_page(reader: Reader) -> None:
     block = get_block("docs/start/production-cluster.md", "user add").text
     reader.curl("-f $keys" + block.partition("/v2/keys")[2])
