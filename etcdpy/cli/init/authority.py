@@ -36,7 +36,7 @@ class Authority:
 
     def __init__(self, folder: Path, *, is_renewal: bool, days: int = 0) -> None:
         """A certificate lasts `days`, or else as long as the CA. Raises: ConfigError, OSError."""
-        key, path = read_key(folder / "ca-key.pem"), folder / "ca.pem"
+        key, path = _read_key(folder / "ca-key.pem"), folder / "ca.pem"
         # While a CA is being rotated, the file has the old one too.
         own = [one for one in read_certificates(path) if one.public_key() == key.public_key()]
         if not own:
@@ -100,11 +100,10 @@ def _validity(days: int) -> Validity:
 def _read_or_create_key(path: Path) -> Key:
     if not path.exists():
         write_file(path, encode_key(new_key()))
-    return read_key(path)
+    return _read_key(path)
 
 
-def read_key(path: Path) -> Key:
-    """Return the private key in a file. Raises: ConfigError, OSError."""
+def _read_key(path: Path) -> Key:
     try:
         key = load_pem_private_key(path.read_bytes(), None)
     except (ValueError, TypeError, UnsupportedAlgorithm):

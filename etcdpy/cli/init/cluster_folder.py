@@ -117,11 +117,12 @@ def _write_credentials(
 
 def _write_settings(own: Path, plan: Plan, shared: Mapping[str, str]) -> list[str]:
     unit = templates.render_unit(shared.get("ETCD_BACKUP_URL", plan.backup_url))
+    settings, unshared = (templates.render_settings(plan, own.name, one) for one in (shared, {}))
     return [
         *update_file(own / "etcdpy.service", unit, own, PUBLIC),
         *update_file(own / "etcdpy.sh", templates.render_profile(plan), own, PUBLIC),
         # Last, because `install` and `run` take a folder that has it for complete.
-        *update_file(own / "etcdpy.env", templates.render_settings(plan, own.name, shared), own),
+        *update_file(own / "etcdpy.env", settings, own, unshared=unshared),
     ]
 
 

@@ -17,6 +17,8 @@ PUBLIC, PRIVATE = 0o644, 0o600
 GENERATED: Final = ".generated"
 #: A folder with the credentials that have been replaced.
 PREVIOUS: Final = "previous"
+#: With the values after this line, 0.6.0 treats the shared settings as edits, and keeps them.
+_UNSHARED: Final = "# Without cluster.env:\n"
 
 
 @contextmanager
@@ -57,6 +59,11 @@ def read_text(path: Path) -> str:
     return path.read_text("utf-8-sig", "surrogateescape")
 
 
+def read_generated(path: Path) -> str:
+    """Return the generated text from a file in `GENERATED`. Raises: OSError."""
+    return read_text(path).partition(_UNSHARED)[0]
+
+
 def preview_file(path: Path, text: str, history: Path) -> tuple[str, list[str]]:
     """Return generated text with the file's edits, and a line for each edit that stays.
 
@@ -65,7 +72,7 @@ def preview_file(path: Path, text: str, history: Path) -> tuple[str, list[str]]:
     """
     last_path = history / GENERATED / path.name
     current = read_text(path) if path.exists() else text
-    last = read_text(last_path) if last_path.exists() else text
+    last = read_generated(last_path) if last_path.exists() else text
     if current in (last, text):
         result, kept = text, []
     elif path.suffix == ".env":
@@ -76,12 +83,20 @@ def preview_file(path: Path, text: str, history: Path) -> tuple[str, list[str]]:
     return result, kept
 
 
-def update_file(path: Path, text: str, history: Path, mode: int = PRIVATE) -> list[str]:
-    """Write the text of `preview_file`, and return its lines about edits. Raises: OSError."""
+def update_file(
+    path: Path, text: str, history: Path, mode: int = PRIVATE, unshared: str = ""
+) -> list[str]:
+    """Write the text of `preview_file`, and return its lines about edits.
+
+    `unshared` is what `text` would be without the shared settings. Raises: OSError.
+    """
     result, kept = preview_file(path, text, history)
     if not path.exists() or result != read_text(path):
         write_file(path, result.encode(errors="surrogateescape"), mode)
     last_path = history / GENERATED / path.name
     last_path.parent.mkdir(0o700, exist_ok=True)
+    if unshared and (names := variables.compare(text, unshared)):
+        values = variables.parse(unshared)
+        text += variables.assign(_UNSHARED, {name: values.get(name, "") for name in names})
     write_file(last_path, text.encode(errors="surrogateescape"))
     return kept

@@ -93,7 +93,12 @@ def _run(invocation: Invocation) -> int:
         notes += _install_settings(folder)
         print(*map(printable, notes or [_NO_CHANGE]), sep="\n")
         print(f"Installed {folder}. The settings are in {SETTINGS}.")
-        _register(is_prepared=is_held and (is_first or service.is_stopped(state)))
+        # A member that has data cannot found an empty cluster, so it stays enabled.
+        has_data = Path(new.get("ETCD_DATA_DIR") or DATA, "member").exists()
+        is_in_use = not service.is_stopped(state) or (
+            has_data and state["UnitFileState"] == "enabled"
+        )
+        _register(is_prepared=is_held and (is_first or not is_in_use))
         if must_start:
             service.systemctl("start", "--no-block", "etcdpy")
         _UNSTARTED.unlink(missing_ok=True)

@@ -19,16 +19,16 @@ from etcdpy.base.manual import MANUAL
 from etcdpy.cli.common import http1
 from etcdpy.cli.init import variables
 from etcdpy.cli.init.addresses import CLIENT_PORT, METRICS_PORT, PEER_PORT, url_of
-from etcdpy.cli.init.authority import list_served_hosts, read_certificates, read_key
+from etcdpy.cli.init.authority import list_served_hosts, read_certificates
 from etcdpy.cli.init.files import read_text
 from etcdpy.cli.init.service import CREDENTIALS, DATA, SETTINGS
-from etcdpy.cli.init.shared_settings import ACCESS, SHARED, validate
+from etcdpy.cli.init.shared_settings import ACCESS, FLAGS, SHARED, validate
 from etcdpy.cli.init.templates import PROGRAMS
 from etcdpy.server.credentials.secret_files import read_root_password
 
 _PEER_URL: Final = "ETCD_INITIAL_ADVERTISE_PEER_URLS"
 _LOST_FOLDER: Final = f"{MANUAL}/runbooks/lost-folder.md"
-_REQUIRED: Final = ("etcdpy.service", "etcdpy.sh", "token", "backup.key", "ca.pem", "member.pem")
+_REQUIRED: Final = ("etcdpy.service", "etcdpy.sh", "token", "backup.key", "ca.pem")
 _LOGIN_TIMEOUT_S: Final = 10.0
 
 
@@ -40,7 +40,7 @@ def check(folder: Path, settings: Mapping[str, str], *, has_data: bool) -> None:
     if not Path(PROGRAMS, "etcdpy").exists():
         page = f"{MANUAL}/start/production-cluster.md"
         raise ConfigError(f"the service runs {PROGRAMS}/etcdpy, which is missing; see {page}")
-    for name in (*_REQUIRED, "member-key.pem"):
+    for name in _REQUIRED:
         if not (folder / name).is_file():
             raise ConfigError(f"{folder / name} is missing; copy the machine's whole folder again")
         if name != "etcdpy.sh" and not (folder / name).stat().st_size:  # the member needs no login
@@ -49,8 +49,10 @@ def check(folder: Path, settings: Mapping[str, str], *, has_data: bool) -> None:
     _check_member(folder, settings, has_data=has_data)
     for url in settings.get("ETCD_LISTEN_PEER_URLS", "").split(","):
         _check_address(urlsplit(url).hostname or "", folder)
-    _check_certificate(folder)
-    _check_certified_host(folder, settings)
+    _check_key(folder)
+    if (folder / "member.pem").exists():
+        _check_certificate(folder)
+        _check_certified_host(folder, settings)
     _check_password(folder)
 
 
@@ -59,16 +61,14 @@ def check_settings(
 ) -> Iterator[str]:
     """Yield warnings about the settings that the member would get, with the machine's own edits.
 
-    Raises: ConfigError if it would not start. One that `is_held` may get its files later.
+    Raises: ConfigError if they become invalid. A member that `is_held` may get others later.
     """
     if new != old:
-        validate(new, f"{folder / SETTINGS.name} or {SETTINGS}")
+        place = f"{folder / SETTINGS.name} or {SETTINGS}"
+        yield from validate(new, place, [new if is_held else old])
     for name, path in list_other_files(folder, new).items():
-        if not os.path.exists(path):
-            problem = f"{path} is missing, and the member needs it to start, as {name}"
-            if not is_held:
-                raise ConfigError(f"{problem}; correct that, and install again")
-            yield f"{problem}."
+        if not os.path.exists(path):  # a later step, or the unit itself, may provide it
+            yield f"{path} is missing, and the member needs it to start, as {name}."
     if names := ", ".join(name for name in ACCESS if old.get(name) and not new.get(name)):
         yield f"the settings no longer have {names}. That changes who may connect."
     source, target = (Path(one.get("ETCD_DATA_DIR") or DATA) for one in (old, new))
@@ -84,7 +84,7 @@ def list_other_files(folder: Path, settings: Mapping[str, str]) -> dict[str, str
     return {
         name: path
         for name, path in settings.items()
-        if name.startswith("ETCD_") and name.endswith("_FILE")
+        if name in FLAGS and name.endswith("_FILE")
         if path and path not in provided and not path.startswith("/run/credentials/")
     }
 
@@ -160,11 +160,25 @@ def _check_address(host: str, folder: Path) -> None:
         ) from None
 
 
+def _check_key(folder: Path) -> None:
+    """The folder may lack the certificate or its key, if another tool installs that."""
+    path, key = (
+        folder / name if (folder / name).exists() else CREDENTIALS[name]
+        for name in ("member.pem", "member-key.pem")
+    )
+    try:
+        with suppress(FileNotFoundError):
+            ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).load_cert_chain(path, key, password="")
+    except ssl.SSLError:
+        raise ConfigError(
+            f"{path} does not match its key, or one of them is damaged; copy the machine's whole"
+            " folder again"
+        ) from None
+
+
 def _check_certificate(folder: Path) -> None:
     path = folder / "member.pem"
     certificate = read_certificates(path)[0]
-    if certificate.public_key() != read_key(folder / "member-key.pem").public_key():
-        raise ConfigError(f"{path} does not match its key; copy the machine's whole folder again")
     if _differs(folder, "member.pem") and certificate.not_valid_after_utc < datetime.now(UTC):
         raise ConfigError(
             f"{path} expired on {certificate.not_valid_after_utc:%Y-%m-%d}; run etcdpy init with"

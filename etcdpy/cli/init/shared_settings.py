@@ -1,13 +1,13 @@
 """`cluster.env`: the settings that all machines share, and that replace the generated ones."""
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from etcdpy.base.errors import ConfigError
 from etcdpy.cli.init import templates, variables
-from etcdpy.cli.init.files import GENERATED, read_text
+from etcdpy.cli.init.files import GENERATED, read_generated, read_text
 from etcdpy.cli.init.machine_folder import read_settings
 from etcdpy.cli.init.plan import Plan
 from etcdpy.server.settings import sources
@@ -25,7 +25,7 @@ _NEW_CLUSTER: Final = """
 # A peer may connect from any of its machine's addresses. Its certificate and the token prove it.
 ETCD_PEER_SKIP_CLIENT_SAN_VERIFICATION=true
 """
-_FLAGS: Final = {flag_to_env(flag): flag for flag in sources.VALUE_TYPES}
+FLAGS: Final = {flag_to_env(flag): flag for flag in sources.VALUE_TYPES}
 #: These name one machine.
 _IDENTITY: Final = re.compile(r"ETCD_(NAME|(INITIAL_)?ADVERTISE_\w+_URLS)")
 #: These decide who may use a member. One member with a root password enables it for all.
@@ -38,8 +38,10 @@ ACCESS: Final = (
     "ETCD_AUTH_TOKEN",
     "ETCD_ENABLE_V2",
 )
+_BACKUP_URL: Final = "ETCD_BACKUP_URL"
+_BACKUP_KEY: Final = "ETCD_BACKUP_KEY_FILE"
 #: These follow from the machines or from another setting.
-_DERIVED: Final = ("ETCD_JOIN", "ETCD_CLUSTER_SIZE", "ETCD_BACKUP_KEY_FILE")
+_DERIVED: Final = ("ETCD_JOIN", "ETCD_CLUSTER_SIZE", _BACKUP_KEY)
 
 
 class Shared(NamedTuple):
@@ -66,16 +68,17 @@ def prepare(folder: Path, plan: Plan, old: Plan, flags: Mapping[str, str]) -> Sh
     text = read_text(path) if path.exists() else _HEADER + _NEW_CLUSTER * (not old.has_secrets)
     _check_lines(path, text)
     machines = _read_machines(folder, [*dict.fromkeys([*old.machines, *plan.machines])])
+    existing = [variables.parse(machine.current) for machine in machines.values()]
     notes = []
     if edits := _find_common_edits(machines, old, variables.parse(text)):
+        if edits.get(_BACKUP_URL) and not any(own.get(_BACKUP_KEY) for own in existing):
+            edits[_BACKUP_KEY] = ""  # a key would not fit the existing backup
         text = variables.assign(text, edits)
         lines = [variables.render_for_display(*one) for one in edits.items()]
         notes.append(
             "\n  ".join([f"All machines have these edits, so {path} has them now:", *lines])
         )
-    text = variables.assign(
-        text, {name: flags[name] for name in variables.parse(text) & flags.keys()}
-    )
+    text = _apply_flags(text, flags)
     shared, results = variables.parse(text), {}
     for address in dict.fromkeys([*plan.machines, *machines]):
         result = templates.render_settings(plan, address, shared)
@@ -83,7 +86,8 @@ def prepare(folder: Path, plan: Plan, old: Plan, flags: Mapping[str, str]) -> Sh
             result = variables.merge(*machines[address], result)[0]
         results[address] = variables.parse(result)
     for address in plan.machines:
-        validate(results[address], f"{path} or {folder / address}/etcdpy.env")
+        place = f"{path} or {folder / address}/etcdpy.env"
+        notes += [f"Warning: {one}" for one in validate(results[address], place, existing)]
     if lost := _find_lost_lines(machines, old, shared):
         problem = f"{path} no longer sets {', '.join(lost)}"
         if {*lost} & {*ACCESS} and {*plan.machines} - {*old.machines}:
@@ -106,6 +110,15 @@ def prepare(folder: Path, plan: Plan, old: Plan, flags: Mapping[str, str]) -> Sh
             "The login files have no client certificate unless you add --client-cert-auth."
         )
     return Shared(text, notes)
+
+
+def _apply_flags(text: str, flags: Mapping[str, str]) -> str:
+    shared = variables.parse(text)
+    changes: dict[str, str | None] = {name: flags[name] for name in shared if name in flags}
+    url = changes.get(_BACKUP_URL)
+    if url and url != shared[_BACKUP_URL] and shared.get(_BACKUP_KEY) == "":
+        changes[_BACKUP_KEY] = None  # a new backup is encrypted
+    return variables.assign(text, changes)
 
 
 def _check_lines(path: Path, text: str) -> None:
@@ -132,7 +145,7 @@ def _check_lines(path: Path, text: str) -> None:
 
 def _is_mistyped(name: str) -> bool:
     upper = name.upper()
-    return name not in _FLAGS and (upper.startswith("ETCD_") or f"ETCD_{upper}" in _FLAGS)
+    return name not in FLAGS and (upper.startswith("ETCD_") or f"ETCD_{upper}" in FLAGS)
 
 
 def _read_machines(folder: Path, addresses: list[str]) -> dict[str, _Machine]:
@@ -141,7 +154,7 @@ def _read_machines(folder: Path, addresses: list[str]) -> dict[str, _Machine]:
         last, current = (folder / address / one / "etcdpy.env" for one in (GENERATED, ""))
         if current.exists() and last.exists():
             read_settings(folder / address)  # an empty file is no edit
-            machines[address] = _Machine(read_text(last), read_text(current))
+            machines[address] = _Machine(read_generated(last), read_text(current))
     return machines
 
 
@@ -192,16 +205,32 @@ def _find_disputes(
     return disputes
 
 
-def validate(settings: Mapping[str, str], place: str) -> None:
-    """Apply the member's own rules. They read no files. Raises: ConfigError."""
+def validate(
+    settings: Mapping[str, str], place: str, accepted: Iterable[Mapping[str, str]]
+) -> list[str]:
+    """Apply the member's own rules, which read no files, and return warnings.
+
+    Raises: ConfigError, unless one of the `accepted` settings has the same problem. A drop-in of
+    the unit may complete those.
+    """
+    if not (problem := _find_problem(settings)):
+        return []
+    message = f"a member would not start: {problem}; correct {place}"
+    if problem not in map(_find_problem, accepted):
+        raise ConfigError(message)
+    return [f"{message}."]
+
+
+def _find_problem(settings: Mapping[str, str]) -> str:
     if settings.get("ETCD_CONFIG_FILE"):
-        return
+        return ""
     line = sources.CommandLine()
     try:
-        known = {name: value for name, value in settings.items() if name in _FLAGS}
+        known = {name: value for name, value in settings.items() if name in FLAGS}
         sources.read_environment(line, known, logs_used=False)
         values: dict[str, Any] = sources.values_of_command_line(line)
         Config(**values)
-        templates.find_backup_directory(settings.get("ETCD_BACKUP_URL", ""))
+        templates.find_backup_directory(settings.get(_BACKUP_URL, ""))
     except ConfigError as error:
-        raise ConfigError(f"a member would not start: {error}; correct {place}") from None
+        return str(error)
+    return ""

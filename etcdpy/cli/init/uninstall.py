@@ -152,7 +152,7 @@ def _remove_from(folder: Path, *names: str) -> None:
     _remove(*(folder / name for name in names))
     if others := sorted(path.name for path in folder.iterdir()):
         print(printable(f"Kept {folder}, because it also holds {', '.join(others)}."))
-    else:
+    elif not (folder.is_symlink() or folder.is_mount()):
         folder.rmdir()
 
 

@@ -6,7 +6,7 @@ from typing import Final
 
 from etcdpy.base.variables import show_unknown
 
-_LINE: Final = re.compile(r"^[ \t]*(\w+)=(.*?)[ \t]*$", re.MULTILINE)
+_LINE: Final = re.compile(r"^[ \t]*(\w+)=((?:\\.|\\\n|.)*?)[ \t]*$", re.MULTILINE)
 _PLAIN: Final = re.compile(r"[\w@%+:,./-]*", re.ASCII)
 _SPECIAL: Final = r'([\\"`$])'
 
@@ -37,6 +37,7 @@ def parse(text: str) -> dict[str, str]:
 
 
 def _unquote(value: str) -> str:
+    value = value.replace("\\\n", "")  # a continued line
     if len(value) < 2 or value[0] != value[-1] or value[0] not in "'\"":
         return value
     return value[1:-1] if value[0] == "'" else re.sub(rf"\\{_SPECIAL}", r"\1", value[1:-1])

@@ -371,7 +371,7 @@ def test_a_missing_file_is_reported_and_no_start_holds_a_stopped_member(machine)
     machine.install("prod/db1")
     Path("prod/cluster.env").write_text("ETCD_CERT_FILE=/etc/typo.pem\n")
     init("prod")
-    assert "/etc/typo.pem is missing" in machine.install("prod/db1", code=1)
+    assert "Warning: /etc/typo.pem is missing" in machine.install("prod/db1")
     machine.set_service("inactive", "success", UnitFileState="enabled")
     assert "Warning: /etc/typo.pem" in machine.install("prod/db1", "--no-start")
     assert not machine.is_enabled
@@ -464,12 +464,11 @@ def test_a_run_that_is_interrupted_at_any_change_is_completed_by_the_next(machin
     ("mistake", "cause"),
     [
         ("echo ETCD_HEARTBEAT_INTERVAL=1s >>etcdpy.env", "a member would not start"),
-        ("echo ETCD_CERT_FILE=/etc/typo >>etcdpy.env", "/etc/typo is missing"),
         ("echo ETCD_BACKUP_URL=file:///opt/typo >>etcdpy.env", "/opt/typo is missing"),
         (": >etcdpy.service", "etcdpy.service is empty"),
         ("cp ../db2/member*.pem .", "is the certificate of db2"),
     ],
-    ids=["value", "file", "backup", "unit", "certificate"],
+    ids=["value", "backup", "unit", "certificate"],
 )
 def test_a_mistake_in_a_machines_folder_changes_nothing(machine, mistake, cause):
     init("prod", "db2")
@@ -504,3 +503,47 @@ def test_installing_again_repairs_damaged_and_deleted_files(machine):
     machine.set_service("active", "success", InvocationID="a")
     assert "systemctl restart etcdpy" in machine.install("prod/db1")
     assert before.items() <= machine.files.items()
+
+
+def test_a_file_may_arrive_between_the_installation_and_the_restart(machine):
+    machine.install("prod/db1")
+    append("prod/db1/etcdpy.env", "ETCD_CLIENT_CRL_FILE=/etc/crl.pem\nETCD_LOG_FILE=/var/other")
+    assert re.findall(r"Warning: (\S+) is missing", machine.install("prod/db1")) == ["/etc/crl.pem"]
+
+
+def test_a_drop_in_may_complete_the_settings_of_a_prepared_member(machine):
+    append("prod/db1/etcdpy.env", "ETCD_HEARTBEAT_INTERVAL=500")  # without its election timeout
+    assert "Warning: a member would not start" in machine.install("prod/db1", "--no-start")
+    assert "Warning: a member would not start" in init("prod", "db2", "--renew")
+    assert "Changed ETCD_JOIN" in machine.install("prod/db1")
+
+
+@pytest.mark.skipif(not shutil.which("openssl"), reason="needs openssl")
+def test_another_tool_may_provide_the_certificate_and_its_key(machine):
+    command = "openssl req -x509 -newkey ed25519 -nodes -subj /CN=member -keyout member-key.pem"
+    subprocess.run([*command.split(), "-out", "member.pem"], cwd="prod/db1", check=True)
+    machine.install("prod/db1")
+    for name in ("member-key.pem", "member.pem"):
+        Path("prod/db1", name).unlink()
+        assert machine.install("prod/db1").startswith("No file has changed")
+    init("prod")
+    Path("prod/db1/member-key.pem").unlink()
+    assert "does not match its key" in machine.install("prod/db1", code=1)
+
+
+def test_a_stopped_member_with_data_still_starts_at_boot_after_no_start(machine):
+    machine.install("prod/db1")
+    (machine.root / "var/lib/etcdpy/data/member").mkdir(parents=True)
+    machine.set_service("inactive", "success", UnitFileState="enabled")
+    assert "at boot" not in machine.install("prod/db1", "--no-start")
+    assert machine.is_enabled
+
+
+def test_uninstall_empties_a_linked_directory_of_secrets(machine):
+    (machine.root / "opt/secrets").mkdir()
+    (machine.root / "etc/etcdpy").symlink_to("/opt/secrets")
+    machine.install("prod/db1")
+    machine.set_service("inactive", "success")
+    machine.uninstall()
+    assert not files_in(machine.root / "opt/secrets")
+    assert "etcdpy.token" not in machine.files

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from etcdpy.cli.init import variables
 from tests.cli.init.commands import MACHINES, files_in, init, sourced, try_init
 
 NEW = "10.0.1.13"
@@ -163,3 +164,31 @@ def test_a_lost_line_is_reported_and_gives_no_new_machine_other_access():
     names = "ETCD_BACKUP_URL, ETCD_PEER_SKIP_CLIENT_SAN_VERIFICATION, ETCD_ROOT_PASSWORD_FILE"
     assert f"no longer sets {names}," in init("prod")
     assert "no longer" not in init("prod", NEW, "--client-cert-auth")
+
+
+@pytest.mark.usefixtures("former_folder")
+def test_a_backup_that_was_added_by_hand_gets_a_key_only_from_the_flag():
+    edit(MACHINES, "ETCD_BACKUP_URL=s3://bucket/a\n")
+    before = settings(MACHINES[0])
+    for _ in range(2):
+        init("prod", "--renew")
+        assert settings(MACHINES[0]) == before
+    init("prod", "--backup-url=s3://bucket/b")
+    assert settings(MACHINES[0])["ETCD_BACKUP_KEY_FILE"] == "/etc/etcdpy/backup.key"
+
+
+@pytest.mark.parametrize("quote", ["", '"'], ids=["plain", "quoted"])
+def test_a_continued_line_is_taken_over_whole(quote):
+    edit(MACHINES, f"ETCD_HOST_WHITELIST={quote}a,\\\nb{quote}\n")
+    init("prod", NEW)
+    assert {settings(one)["ETCD_HOST_WHITELIST"] for one in (*MACHINES, NEW)} == {"a,b"}
+
+
+@pytest.mark.usefixtures("former_folder")
+def test_the_previous_release_keeps_the_edits_that_were_taken_over():
+    paths = [Path("prod", MACHINES[0], one, "etcdpy.env") for one in (".generated", "")]
+    template = paths[0].read_text()
+    edit(MACHINES, "ETCD_TRUSTED_CA_FILE=/etc/ca\n", PASSWORD_LINE)
+    init("prod")
+    last, current = map(Path.read_text, paths)
+    assert variables.merge(last, current, template)[0] == current  # as its init does
