@@ -15,8 +15,8 @@ from etcdpy.store.disk.files import OsFiles
 PUBLIC, PRIVATE = 0o644, 0o600
 #: A folder with the last generated version of each file that an operator may edit.
 GENERATED: Final = ".generated"
-#: A folder with the credentials that have been replaced.
-PREVIOUS: Final = "previous"
+#: A folder with the replaced credentials. It is hidden, since scripts take `prod/*/` for machines.
+PREVIOUS: Final = ".previous"
 #: With the values after this line, 0.6.0 treats the shared settings as edits, and keeps them.
 _UNSHARED: Final = "# Without cluster.env:\n"
 

@@ -333,9 +333,9 @@ def test_every_replaced_root_password_is_kept(folder):
     for password in ("second\n", "third\n"):
         (folder / "root-password").write_text(password)
         assert "does not change it in a cluster" in init(folder)
-    kept = [path.read_text() for path in sorted((folder / "previous").iterdir())]
+    kept = [path.read_text() for path in sorted((folder / ".previous").iterdir())]
     assert kept == [first, "second\n"]
-    assert (folder / "previous").stat().st_mode % 512 == 0o700
+    assert (folder / ".previous").stat().st_mode % 512 == 0o700
 
 
 @pytest.mark.skipif(not shutil.which("curl"), reason="needs curl")

@@ -231,7 +231,7 @@ def test_a_new_folder_with_the_old_token_replaces_neither_the_ca_nor_the_passwor
     assert "The folder may be outdated" in machine.install("prod/db1", code=1)
     for name in ("ca.pem", "root-password", "member-key.pem"):
         assert f"Replaced /etc/etcdpy/{name}. The old one is in" in output
-        assert machine.files[f"etcdpy/previous/{name}.1"] == before[f"etcdpy/{name}"]
+        assert machine.files[f"etcdpy/.previous/{name}.1"] == before[f"etcdpy/{name}"]
 
 
 def test_a_password_that_the_member_rejects_does_not_replace_the_one_that_works(machine):
@@ -269,7 +269,7 @@ def change_password(url, path, method, body):
 
     options = ["-K", "old.curl"]
     if path.startswith("/v3"):
-        login = {"name": "root", "password": Path("prod/previous/root-password.1").read_text()[:-1]}
+        login = {"name": "root", "password": Path("prod/.previous/root-password.1").read_text()[:-1]}
         options = ["--cacert", "prod/ca.pem"]
         options += [
             "-H",
