@@ -135,6 +135,16 @@ def test_a_command_under_a_lock_gets_variables_of_any_name(tree: Path, tmp_path:
         assert run("bash", "-c", script, tree / "etcdctl", member.start().client_url) == "kept\n"
 
 
+def test_a_command_under_a_lock_gets_exported_shell_options(tree: Path, tmp_path: Path) -> None:
+    script = """
+        set -e; shopt -s nullglob; export SHELLOPTS BASHOPTS
+        "$0" --endpoints "$1" lock name -- bash -c '[[ -o errexit ]] && shopt -q nullglob'
+    """
+    with Member(Kind.ETCDPY, tmp_path) as member:
+        member.sources = tree
+        run("bash", "-c", script, tree / "etcdctl", member.start().client_url)
+
+
 @pytest.mark.parametrize("name", ["ca-certificates.crt", "own.pem; openssl rehash ."])
 def test_the_hosts_cas_are_trusted(tree: Path, tmp_path: Path, name: str) -> None:
     files = Files.make(tmp_path / "files")
