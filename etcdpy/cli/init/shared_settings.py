@@ -138,6 +138,8 @@ def _check_lines(path: Path, text: str) -> None:
             problem = "; ".join(filter(None, [f"{name} is not a setting", hint]))
         elif re.search(r"\s#", value) and not re.search(r"""=["']""", line):
             problem = "the comment would be a part of the value, so put it on its own line"
+        elif line.endswith("\\"):
+            problem = "the backslash would make the next line a part of the value, so remove it"
         else:
             continue
         raise ConfigError(f"{path}, line {number}: {problem}")

@@ -269,7 +269,10 @@ def change_password(url, path, method, body):
 
     options = ["-K", "old.curl"]
     if path.startswith("/v3"):
-        login = {"name": "root", "password": Path("prod/.previous/root-password.1").read_text()[:-1]}
+        login = {
+            "name": "root",
+            "password": Path("prod/.previous/root-password.1").read_text()[:-1],
+        }
         options = ["--cacert", "prod/ca.pem"]
         options += [
             "-H",

@@ -92,6 +92,7 @@ def test_an_empty_file_is_not_taken_for_edits():
         ("export ETCD_SNAPSHOT_COUNT=5", "line 7: write it as NAME=VALUE"),
         ("ETCD_SNAPSHOT_COUNT = 5", "write it as NAME=VALUE"),
         ("AWS_REGION=a # b", "put it on its own line"),
+        ("AWS_REGION=a \\\nETCD_CLIENT_CERT_AUTH=true", "line 7: the backslash"),
         ("ETCD_NAME=a", "differs between machines"),
         ("ETCD_ROOT_PASSWORD=a", "the password is in prod/root-password"),
         ("ETCD_SNAPSHOT_COUNT=many", 'invalid value "many" for ETCD_SNAPSHOT_COUNT'),
