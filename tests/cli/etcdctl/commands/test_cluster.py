@@ -67,6 +67,7 @@ def test_a_cluster_grows_and_shrinks_and_the_status_explains_each_step(tmp_path)
         assert cluster(url, "resize", "3", fourth.name)[:2] == (0, "Cluster size set to 3\n")
         report = json.loads(cluster(url, "status", "-w", "json")[1])
         assert (report["size"], len(report["members"]), report["advice"]) == (3, 3, [])
+        assert isinstance(report["other_problems"], list)
         assert keys_of(first) == KEYS
         first.stop()
     lines = map(json.loads, (tmp_path / f"{first.name}.audit").read_text().splitlines())

@@ -25,7 +25,7 @@ from etcdpy.cli.etcdctl.invocation import Invocation
 #: The fields of the activity report that `-w json` prints.
 _FIELDS: Final = (
     *("cluster_id", "member_id", "size", "members", "joiners", "alarms", "advice"),
-    "feature_level",
+    *("feature_level", "other_problems"),
 )
 _COLUMNS: Final = (
     *(Column(title, is_text=True) for title in ("MEMBER", "ID", "VERSION", "BUILD", "ROLE")),
