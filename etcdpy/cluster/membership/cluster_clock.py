@@ -44,6 +44,7 @@ class ClusterClock:
         self._reused_from_ns = self._reused_until_ns = 0  # by the local clock
         self._earliest_ns = self._latest_ns = 0  # the corrections of the local clock
         self._log_offset_ns = 0  # the log's time minus our slowed steady clock
+        self._synced_ns = 0  # the log's time at the last vote
 
     def now_ns(self) -> int:
         """Return the time from which a TTL counts, in Unix nanoseconds."""
@@ -107,7 +108,9 @@ class ClusterClock:
         latest_ns = min(sorted(map(max, votes))[high], likely_ns + DOUBT_NS_MAX)
         slow_ns = (now_ns - own_ns) * 999 // 1000  # our steady clock may run fast
         running_ns = min(max(synced_ns - _SYNC_ERROR_NS, slow_ns + self._log_offset_ns), latest_ns)
-        self._log_offset_ns = running_ns - slow_ns
+        if synced_ns != self._synced_ns and running_ns > synced_ns + _SYNC_ERROR_NS:
+            running_ns = synced_ns - _SYNC_ERROR_NS  # the leader may know of a correction
+        self._log_offset_ns, self._synced_ns = running_ns - slow_ns, synced_ns
         # If doubt set the log's time back, its return would count as an outage of that length.
         floor_ns = max(min(synced_ns, latest_ns), running_ns, RELEASED_NS)
         return max(sorted(map(min, votes))[low], floor_ns), latest_ns

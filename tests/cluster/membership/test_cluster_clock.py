@@ -126,6 +126,16 @@ def test_a_tie_does_not_bring_back_a_time_that_was_corrected():
     assert machines.read() == (HOUR, 0)
 
 
+@pytest.mark.parametrize("away_s", [1, 2 * HOUR])
+def test_a_member_that_missed_a_correction_learns_it_from_the_log(away_s):
+    machines = Machines(HOUR, 0, 0, silent=[1, 2])
+    machines.tree.expiry.outages.synced_ns = machines.clock.passed_ns()
+    machines.read()
+    machines.ping(silent=[2], after_s=away_s)
+    machines.tree.expiry.outages.synced_ns = machines.true_ns
+    assert machines.ping(silent=[2]) == (HOUR, 0)
+
+
 def test_a_wrong_clock_that_was_frozen_starts_no_ttl_early():
     machines = Machines(-HOUR, 0, 0)
     machines.true_ns += 15 * S
