@@ -126,11 +126,12 @@ compare: $(DEV_STAMP)
 compatible: $(DEV_STAMP)
 	$(BIN)/python -m tools.compatible --jobs $(JOBS) $(ARGS)
 
-# Takes about 80 minutes after the compilation, and needs an idle machine.
-# Repeat it to resume after a failure.
-figures: $(DEV_STAMP) $(COPY)/.ready
-	cp -rfT tests $(COPY)/tests && cp -rfT benchmarks $(COPY)/benchmarks
-	$(BIN)/python -m benchmarks.figures --compiled $(COPY) $(ARGS)
+# Takes about 40 minutes, and needs an idle machine. Repeat it to resume after a failure.
+figures: PACKAGE = build/package/$(shell git rev-parse --short HEAD)
+figures: $(DEV_STAMP)
+	test -d $(PACKAGE) || FORMATS=tar tools/package/build.sh $(PACKAGE)
+	tar -C $(PACKAGE) --strip-components=1 -xf $(PACKAGE)/*.tar.gz && sync
+	$(BIN)/python -m benchmarks.figures $(PACKAGE) $(ARGS)
 
 # A version of `make test` that runs for hours, with more rounds, seeds and examples.
 # ETCDPY_SOAK_S sets how long faults are injected into the clusters, in seconds (default 1800).

@@ -8,7 +8,9 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 from pathlib import Path
+from unittest import mock
 
 from benchmarks import (
     authenticated,
@@ -17,13 +19,13 @@ from benchmarks import (
     curl,
     failover,
     few_clients,
-    headline_tables,
     history,
     kept,
     key_exchange,
     proxy,
     repair,
     replication,
+    summary,
     throughput,
     units,
     watchers,
@@ -31,8 +33,9 @@ from benchmarks import (
 from benchmarks.activity import runner as activity
 from benchmarks.applications import runner as applications
 from benchmarks.backup import runner as backup
+from benchmarks.contenders import COMPILED
 from benchmarks.overload import runner as overload
-from benchmarks.plan import BOTH_BUILDS, Plan, parse, runs_of_wrk, waits_s
+from benchmarks.plan import BOTH_BUILDS, REPEATED_PARTS, Plan, parse, runs_of_wrk, waits_s
 from benchmarks.probe import quantile
 from benchmarks.samples import Sample, rows, table
 from benchmarks.starts import UsualMember, measure_command, measure_library, seconds_to_health
@@ -51,7 +54,7 @@ from benchmarks.v3 import (
     versions,
 )
 from tests.harness.cluster import Cluster
-from tests.harness.process import Kind, Limits, Member
+from tests.harness.process import ROOT, Kind, Limits, Member
 
 SPARE_FILES = 500  # open files of a process beside the watchers' sockets
 CLUSTER_SIZES = (3, 5)
@@ -158,7 +161,7 @@ def run_starts(plan: Plan) -> Iterator[Sample]:
         ):
             yield Sample("start of an empty member", "s to ready", kind, seconds_to_health(member))
         yield from measure_command(kind, plan.directory)
-        if kind is Kind.ETCDPY:
+        if kind is Kind.ETCDPY and Member.sources == ROOT:  # a package is no library
             yield from measure_library()
 
 
@@ -339,6 +342,16 @@ LOADED_BY = {
 PACKAGES = {"wrk": "wrk", "h2load": "nghttp2-client"}
 
 
+def measure_part(part: str, plan: Plan) -> list[Sample]:
+    """Return the samples of all servers in one part."""
+    found = list(RUN[part](plan))
+    if plan.compiled and part in REPEATED_PARTS:
+        with mock.patch.object(Member, "sources", plan.compiled):
+            repeated = RUN[part](replace(plan, kinds=(Kind.ETCDPY,)))
+            found += (replace(sample, server=COMPILED) for sample in repeated)
+    return found
+
+
 def main(arguments: list[str]) -> int:
     plan = parse(arguments)
     _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
@@ -356,7 +369,7 @@ def main(arguments: list[str]) -> int:
             continue
         print(f"{part}:", file=sys.stderr, flush=True)
         part_began_s = time.time()
-        found = list(RUN[part](plan))
+        found = measure_part(part, plan)
         samples += found
         if part in BOTH_BUILDS:
             compared += found
@@ -368,7 +381,7 @@ def main(arguments: list[str]) -> int:
     run = kept.Run.of(plan, arguments, started_s, samples)
     if compared and not plan.beside:
         print("The factors are ratios of medians; above 1 is better than etcd.\n")
-        print(headline_tables.compare_all(rows(compared), run.machine["build"]))
+        print(summary.compare_all(rows(compared), run.machine["build"]))
     print(f"{time.time() - started_s:.0f} s; kept in {run.keep(plan.json)}")
     return 0
 

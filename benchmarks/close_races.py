@@ -70,8 +70,9 @@ def measure_v2_clients(plan: Plan) -> Iterator[Sample]:
     """Measure each request on new members, so that none pays for another's keys or snapshots."""
     for case in (one for one in v2_clients.CASES if plan.selects(one.name)):
         print(f"  {case}", file=sys.stderr, flush=True)
+        start = _leader if case.name == v2_clients.REPLICATED else _member
         with contextlib.ExitStack() as stack:
-            members = {one.name: stack.enter_context(_member(plan, one)) for one in plan.contenders}
+            members = {one.name: stack.enter_context(start(plan, one)) for one in plan.contenders}
             for member in members.values():
                 v2_clients.prepare(member, case)
             yield from _alternate(plan, members, partial(v2_clients.measure, case, plan.seconds))

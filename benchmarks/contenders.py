@@ -7,6 +7,8 @@ from tests.harness.process import ROOT, Kind
 
 COMPILED = "compiled"
 RELEASE = "release"
+#: The columns of the published tables, by the name of their server.
+BUILDS = {COMPILED: "Package", "etcdpy": "Pure Python"}
 
 
 @dataclass(frozen=True, slots=True)

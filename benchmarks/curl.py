@@ -1,4 +1,4 @@
-"""The server's CPU time for v2 requests as curl sends them: each on a new connection.
+"""The rate and the CPU time of v2 requests as curl sends them: each on a new connection.
 
 The client is not curl itself. That would send so few requests a second that an idle server's
 timers would decide the result.
@@ -77,7 +77,7 @@ def measure(plan: Plan) -> Iterator[Sample]:
 def measure_case(
     case: Case, contenders: Sequence[Contender], directory: Path, rounds: int, seconds: float
 ) -> Iterator[Sample]:
-    """Yield the CPU time of all members per request. Raises: ServerError if a request fails."""
+    """Yield the rate, and the CPU time of all members per request. Raises: ServerError."""
     print(f"  {case.name}", file=sys.stderr, flush=True)
     files = Files.make(directory / "files")
     for path in (directory / "files").iterdir():  # young files are read again for each handshake
@@ -89,8 +89,9 @@ def measure_case(
             _repeat(load, min(seconds, WARM_UP_S))
         for _ in range(rounds):
             for one, members in servers.items():
-                before_us = sum(map(cpu_us, members))
+                before_us, began_s = sum(map(cpu_us, members)), time.monotonic()
                 count = _repeat(loads[one], seconds)
+                yield Sample(case.name, "req/s", one.name, count / (time.monotonic() - began_s))
                 time.sleep(SETTLE_S)
                 used_us = sum(map(cpu_us, members)) - before_us
                 yield Sample(case.name, "cpu us each", one.name, used_us / count)

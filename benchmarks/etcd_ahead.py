@@ -5,16 +5,15 @@ from collections.abc import Iterator, Sequence
 from statistics import median
 from typing import NamedTuple
 
-from benchmarks.contenders import COMPILED
-from benchmarks.groups import COMPILED_TITLE, PURE_TITLE, STORM_GROUPS, Runs
+from benchmarks.contenders import BUILDS
+from benchmarks.groups import Runs
 from benchmarks.samples import markdown, number
 from benchmarks.summary import is_rate, marked
 
 #: The least share by which etcd's median must be better. A single sample has no range that shows
 #: its noise, so it needs more.
 MARGIN, SINGLE_MARGIN = 0.10, 0.25
-#: These measure the load generator, or a server against itself.  etcd does not shrink at all.
-_NOT_COMPARABLE = ("us each", "disk / fresh", "resident / fresh", "s to last decrease")
+_GENERATOR_UNIT = "us each"
 #: The latency of another client belongs to the workload during which it was measured.
 _PROBE = re.compile(r"[,:] ([\w ]*probe)$")
 
@@ -48,19 +47,14 @@ CAUSES = (
         r"; .*(probe|worst|longest)",
     ),
     Cause(
-        "TLS handshakes",
-        "They run on one core, a few at a time, while etcd uses all cores.",
-        r"Reconnect",
-    ),
-    Cause(
         "bulk work",
         "The work for each key, value, lease or event runs mostly in Python, and not in parallel.",
-        r"^pause, |v3 keys|of objects|Watch, |LeaseKeepAlive|recursive|expire|watchers",
+        r"v3 keys|LeaseKeepAlive|[Rr]ecursive|expire|watchers",
     ),
     Cause(
         "small writes",
         "Each write passes through Raft and the state machine in Python.",
-        r"PUT|Put.* 1 conn|v2: .* keys: load",
+        r"PUT|Put|swap|v2: .* keys: load",
     ),
     Cause("other results", "These have no common cause.", ""),
 )
@@ -88,20 +82,17 @@ def is_behind(ours: Sequence[float], theirs: Sequence[float], unit: str) -> bool
 
 
 def _compare(runs: Runs) -> Iterator[_Comparison]:
-    """Yield each result that both servers have. The storms have a table of their own."""
+    """Yield each result that both servers have."""
     for name, run in runs.items():
-        if name in (group.name for group in STORM_GROUPS):
-            continue
-        own_build = COMPILED_TITLE if run.machine["build"] == COMPILED else PURE_TITLE
         for row in run.rows:
             # Errors are saved only if there are any.
             theirs = row.values.get("etcd", [0.0] if row.unit == "errors" else [])
-            if not theirs or row.unit in _NOT_COMPARABLE:
+            if not theirs or row.unit == _GENERATOR_UNIT:
                 continue
             case, *probe = filter(None, _PROBE.split(row.case))
             workload = "v2: " * name.startswith("v2") + case
             measure = " ".join([*probe, marked(row.unit)])
-            for server, build in (("etcdpy", own_build), (COMPILED, COMPILED_TITLE)):
+            for server, build in BUILDS.items():
                 if ours := row.values.get(server):
                     text = f"{number(median(ours))} vs {number(median(theirs))}"
                     loss = text * is_behind(ours, theirs, row.unit)
@@ -122,11 +113,10 @@ def tables(runs: Runs) -> str:
             found.setdefault((one.workload, one.build), []).append(f"{one.measure}: {one.loss}")
         if found:
             lines = [
-                [workload + ", *compiled*" * (build == COMPILED_TITLE), "; ".join(texts)]
-                for (workload, build), texts in found.items()
+                [workload, build, "; ".join(texts)] for (workload, build), texts in found.items()
             ]
             passages += [
                 f"**{cause.title[0].upper()}{cause.title[1:]}.** {cause.explanation}\n",
-                markdown(("Workload", "etcdpy vs etcd"), lines),
+                markdown(("Workload", "Build", "etcdpy vs etcd"), lines),
             ]
     return "\n".join(passages)

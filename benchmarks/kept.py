@@ -43,7 +43,7 @@ class Run:
             time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(started_s)),
             round(time.time() - started_s),
             " ".join(["python -m benchmarks", *arguments]),
-            machine(plan.beside),
+            machine(plan.beside) | {"package": read_package(plan.compiled)},
             {"seconds": plan.seconds, "rounds": plan.rounds, "keys": plan.keys},
             rows(samples),
         )
@@ -93,6 +93,13 @@ def machine(beside: str) -> dict[str, Any]:
         "commit": _output("git", "-C", str(ROOT), "rev-parse", "--short", "HEAD"),
         "etcd": f"etcdpy of {beside}" if beside else version,
     }
+
+
+def read_package(folder: Path | None) -> dict[str, str]:
+    """Return the versions that an unpacked package names, or nothing for another folder."""
+    if folder is None or not (path := folder / "python/etcdpy-package.txt").exists():
+        return {}
+    return dict(line.split(": ") for line in path.read_text().splitlines())
 
 
 def _cpu_model() -> str:

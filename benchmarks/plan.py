@@ -45,6 +45,8 @@ PARTS = (
 EXTRA_PARTS = ("puts", "bulk", "v2-clients", "curl", "few-clients")
 #: The parts that can measure a compiled build or a release beside pure Python.
 BOTH_BUILDS = ("kubernetes", "applications", *EXTRA_PARTS, "million")
+#: These parts cannot alternate between builds, so they run a second time for a compiled one.
+REPEATED_PARTS = ("calls", "failover", "starts", "units", "versions")
 #: The cases of the part `storage` and their durations at full size, in seconds for each server.
 #: That part needs tens of gigabytes of disk space, so it runs only if `--storage` is given.
 STORAGE_CASES = {
@@ -188,10 +190,13 @@ def _select_storms(found: argparse.Namespace) -> storms.Selection:
 
 
 def _find_compiled_problem(plan: Plan) -> str | None:
-    if (plan.compiled or plan.release or plan.cases) and not {*plan.parts} <= {*BOTH_BUILDS}:
-        return f"--compiled, --release and --case need --only with {', '.join(BOTH_BUILDS)}"
+    others = {*plan.parts} - {*BOTH_BUILDS}
+    if (plan.release or plan.cases) and others:
+        return f"--release and --case need --only with {', '.join(BOTH_BUILDS)}"
     if plan.compiled is None:
         return None
+    if others - {*REPEATED_PARTS}:
+        return f"--compiled needs --only with {', '.join(BOTH_BUILDS + REPEATED_PARTS)}"
     if is_compiled():
         return "--compiled adds a build to a run of pure Python, but this run is compiled"
     if not any(plan.compiled.glob("**/etcdpy/**/*.so")):
@@ -316,7 +321,7 @@ def runs_of_wrk(plan: Plan) -> int:
     cases = {
         "applications": 9,
         "puts": 6,
-        "v2-clients": 5,
+        "v2-clients": 7,
         "curl": 6,
         "few-clients": 14,
         "throughput": 4 * usual + 2 * curve,

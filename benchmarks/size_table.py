@@ -4,10 +4,9 @@ That case takes too long for `make figures`, so its runs are stored separately. 
 replacing one, rewrite the page with `python -m benchmarks.report`.
 """
 
-from collections.abc import Iterable
+from collections.abc import Sequence
 from statistics import median
 
-from benchmarks.groups import COMPILED_TITLE, PURE_TITLE
 from benchmarks.kept import Run
 from benchmarks.samples import markdown, number
 from benchmarks.summary import NOT_MEASURED
@@ -38,6 +37,7 @@ ROWS = {
     ("repair, HashKV on both", "s"): "HashKV, s",
     ("repair, HashKV on both", _PAUSE): "HashKV: longest pause, ms",
 }
+COMPILED_TITLE, PURE_TITLE = "Compiled", "Pure Python"
 _SERVERS = (COMPILED_TITLE, PURE_TITLE, "etcd")
 
 
@@ -46,7 +46,7 @@ def stored() -> list[Run]:
     return [Run.read(path) for path in sorted(STORED.glob("*.json"))]
 
 
-def table(runs: Iterable[Run]) -> str:
+def table(runs: Sequence[Run]) -> str:
     """Return a column for each size and server.  A step that failed has no figures."""
     columns: dict[tuple[int, int], dict[tuple[str, str], float]] = {}
     for run in runs:
@@ -65,4 +65,5 @@ def table(runs: Iterable[Run]) -> str:
         [label, *(number(columns[one][key]) if key in columns[one] else "–" for one in order)]
         for key, label in ROWS.items()
     ]
-    return markdown(["Step", *head], lines)
+    sources = {f"etcdpy {run.machine['version']} on {run.machine['cpu']}" for run in runs}
+    return markdown([f"Step ({', '.join(sorted(sources))})", *head], lines)

@@ -1,9 +1,9 @@
-"""The server's CPU time for what applications send to the v2 API: JSON, TTLs, locks and lists."""
+"""What many clients send to the v2 API: plain values, JSON, TTLs, locks and lists."""
 
 import json
 from collections.abc import Iterator
 
-from benchmarks import wrk
+from benchmarks import throughput, wrk
 from benchmarks.samples import Sample
 from benchmarks.throughput import Case
 from benchmarks.units import cpu_us
@@ -16,10 +16,14 @@ RECORD_BYTES = 250
 _TTL_S = "3600"  # as in lua/requests.lua; nothing expires during a run
 _RENEW = Requests("renew", 100, 16)
 _LIST = Requests("list", 20, RECORD_BYTES)
+#: The only case that has more than one member.
+REPLICATED = "PUT of 256 letters to the leader of three"
 CASES = tuple(
     Case(name, requests, CONNECTIONS)
     for name, requests in (
+        ("GET of 256 letters", throughput.GET),
         ("PUT of 256 letters", Requests("put", KEYS)),
+        (REPLICATED, Requests("put", KEYS)),
         ("PUT of 250 bytes of JSON, with a TTL", Requests("json", KEYS, RECORD_BYTES)),
         ("PUT of 4 kB of JSON, with a TTL", Requests("json", KEYS, 4096)),
         ("Compare-and-swap, or refresh", _RENEW),
@@ -31,6 +35,7 @@ CASES = tuple(
 def prepare(member: Member, case: Case) -> None:
     """Write the keys that the case needs, and warm up the member."""
     requests = case.requests
+    throughput.prepare(member)
     if requests in (_RENEW, _LIST):
         for number in range(requests.keys):
             value = _record(number) if requests is _LIST else "v" * requests.size
@@ -50,6 +55,7 @@ def measure(case: Case, seconds: int, member: Member) -> Iterator[Sample]:
     before_us = cpu_us(member)
     load = wrk.run(member.client_url, case.connections, seconds, case.requests)
     used_us = cpu_us(member) - before_us
+    yield Sample(str(case), "req/s", member.kind, load.per_s)
     yield Sample(str(case), "cpu us each", member.kind, used_us / max(1, load.requests))
     if load.errors:
         yield Sample(str(case), "errors", member.kind, load.errors)

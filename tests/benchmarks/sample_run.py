@@ -10,6 +10,7 @@ MACHINE = {
     "kernel": "6.1",
     "python": "3.11",
     "build": "compiled",
+    "package": {"Bundled Python": "3.13"},
     "version": "1.2.3",
     "commit": "abc",
     "etcd": "etcd Version: 3.4.23",

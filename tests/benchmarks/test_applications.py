@@ -5,13 +5,10 @@ from pathlib import Path
 
 import pytest
 
-from benchmarks import report
 from benchmarks.applications import runner, scripts
 from benchmarks.applications.cases import CASES, Case
 from benchmarks.applications.load import GrpcClient, HttpClient, Requests
 from benchmarks.contenders import Contender
-from benchmarks.samples import Row
-from tests.benchmarks.sample_run import PURE, run_of
 from tests.harness.process import Kind, Member, ServerError
 
 
@@ -39,11 +36,3 @@ def test_a_response_that_is_no_success_ends_the_load(tmp_path: Path) -> None:
                 pytest.raises(ServerError, match="unexpected response"),
             ):
                 Requests({client: script(0)}).run(0)
-
-
-def test_the_page_shows_a_json_row_in_which_etcd_is_ahead() -> None:
-    row = Row(CASES[0].name, "cpu us each", {"etcdpy": [200], "compiled": [50], "etcd": [100]})
-    page = "<!-- figures: applications -->\n<!-- end -->"
-    filled = report.fill(page, {"applications": run_of(row, build=PURE)})
-    assert "| JSON: put with a lease |" in filled
-    assert "| 200 µs (**0.50×**) | 50 µs (**2.00×**) | 100 µs |" in filled

@@ -24,7 +24,8 @@ Groups = P-384:X25519
 def test_each_case_succeeds_on_each_server(case, tmp_path):
     contenders = [Contender(kind, kind) for kind in Kind if kind.is_present()]
     samples = curl.measure_case(case, contenders, tmp_path, 2, 0.05)
-    assert [one.server for one in samples] == [one.name for one in contenders] * 2
+    each_round = [(one.name, unit) for one in contenders for unit in ("req/s", "cpu us each")]
+    assert [(one.server, one.unit) for one in samples] == each_round * 2
 
 
 @pytest.mark.parametrize("is_chosen", [False, True])

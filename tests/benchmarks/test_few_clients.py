@@ -72,7 +72,7 @@ def test_the_pages_have_the_rate_and_the_latency_of_each_case():
     ]
     runs = {"few-clients": run_of(*found, build=PURE)}
     rates, latencies = (report.BLOCKS[one](runs) for one in ("few_clients", "few_clients_latency"))
-    assert rates.count("(**0.50×**)") == latencies.count("(**2.00×**)") == len(few_clients.CASES)
+    assert rates.count("(**0.5×**)") == latencies.count("(**2.0×**)") == len(few_clients.CASES)
 
 
 @pytest.mark.soak

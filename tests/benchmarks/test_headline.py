@@ -6,9 +6,10 @@ import pytest
 
 from benchmarks import report
 from benchmarks.contenders import Contender
-from benchmarks.headline_tables import KUBERNETES, README, compare
 from benchmarks.plan import parse
 from benchmarks.samples import Row
+from benchmarks.selections import KUBERNETES, README
+from benchmarks.summary import compare_all, summary
 from benchmarks.v3 import kubernetes
 from benchmarks.v3.caller import call
 from benchmarks.v3.mutual_tls import Certificates
@@ -25,20 +26,20 @@ ROWS = [
 
 
 def test_a_factor_above_1_is_better_than_etcd_for_costs_and_rates() -> None:
-    assert compare(ROWS, KUBERNETES, "plain Python").splitlines() == [
-        "| Workload | Measure | Pure Python | Compiled | etcd |",
+    assert summary(KUBERNETES, {"kubernetes": run_of(*ROWS)}).splitlines() == [
+        "| Workload | Measure | Package | Pure Python | etcd |",
         "|---|---|---|---|---|",
+        "| Busy, 3 members | Operations a second | 3,000 (**3.0×**) | 900 (**0.9×**) | 1,000 |",
         "| Busy, 3 members | CPU time per operation "
-        "| 200 µs (**2.00×**) | 100 µs (**4.00×**) | 400 µs |",
-        "| Busy, 3 members | Operations a second | 900 (**0.90×**) | 3,000 (**3.00×**) | 1,000 |",
+        "| 100 µs (**4.0×**) | 200 µs (**2.0×**) | 400 µs |",
     ]
 
 
 def test_there_is_no_factor_after_errors_or_without_etcd() -> None:
-    assert "×" not in compare([*ROWS, Row(BUSY, "errors", {"etcd": [1]})], KUBERNETES, "")
-    alone = compare([Row(BUSY, "req/s", {"etcdpy": [900]})], KUBERNETES, "compiled")
-    assert "| Compiled | etcd |" in alone
-    assert "| 900 | – |" in alone
+    assert "900 (**0.90×**)" in compare_all(ROWS, PURE)
+    assert "×" not in compare_all([*ROWS, Row(BUSY, "errors", {"etcd": [1]})], PURE)
+    alone = compare_all([Row(BUSY, "req/s", {"etcdpy": [900]})], "compiled")
+    assert alone.splitlines()[::2] == ["| Operations a second | compiled |", f"| {BUSY} | 900 |"]
 
 
 def test_the_table_has_every_kubernetes_case() -> None:
@@ -51,7 +52,7 @@ def test_the_report_fills_the_headline_blocks(name: str) -> None:
     page = f"<!-- figures: {name} -->\n<!-- end -->"
     assert "Not measured." in report.fill(page, {})
     filled = report.fill(page, {"kubernetes": run_of(*ROWS, build=PURE)})
-    assert "busy, 3 members | operations a second | 900 " in filled.lower()
+    assert " | 3,000 (**3.0×**) | 900 (**0.9×**) | 1,000 |" in filled
 
 
 def test_the_stored_runs_have_every_row_of_the_readme() -> None:
@@ -64,7 +65,7 @@ def test_a_compiled_build_is_an_additional_contender(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     words = ["--server", "etcdpy", "--compiled", str(tmp_path)]
-    for only, problem in (("calls", "need --only"), ("kubernetes", "has no compiled build")):
+    for only, problem in (("tls", "needs --only"), ("kubernetes", "has no compiled build")):
         with pytest.raises(SystemExit):
             parse([*words, "--only", only])
         assert problem in capsys.readouterr().err

@@ -7,7 +7,6 @@ import pytest
 from benchmarks import report, size_table
 from benchmarks.kept import Run
 from benchmarks.samples import Row
-from benchmarks.summary import V2, summary
 from tests.benchmarks.sample_run import PURE, row, run_of
 from tests.harness.process import ROOT
 
@@ -18,32 +17,15 @@ RUN = run_of(row(GET, "req/s", 30_000, 20_000), row(GET, "p99 ms", 2, 3), build=
 def test_the_pages_have_every_block_and_can_be_filled_repeatedly() -> None:
     page = "".join((ROOT / name).read_text() for name in (*report.PAGES, report.SITE_PAGE))
     assert [name for name in report.BLOCKS if f"<!-- figures: {name} -->" not in page] == []
-    filled = report.fill(page, {"v2": RUN})
-    assert report.fill(filled, {"v2": RUN}) == filled
-    assert "| GET, 64 conn | req/s | 30,000 | 20,000 |" in filled
+    filled = report.fill(page, {"curl": RUN})
+    assert report.fill(filled, {"curl": RUN}) == filled
+    assert "| GET, 64 conn | req/s | – | 30,000 | 20,000 |" in filled
     assert "abc of etcdpy and etcd 3.4.23 on 2026-01-01, with 2 CPUs (a processor)" in filled
 
 
 def test_an_unknown_block_is_rejected() -> None:
     with pytest.raises(KeyError, match="unheard"):
         report.fill("<!-- figures: unheard -->\n<!-- end -->", {})
-
-
-def test_each_build_is_compared_with_etcd_in_its_own_group() -> None:
-    runs = {"v2": RUN, "v2-compiled": run_of(row(GET, "p99 ms", 1, 4))}
-    assert summary({(GET, "req/s"): "Rate", (GET, "p99 ms"): "Latency"}, runs).splitlines() == [
-        "| Workload | Unit | Pure Python vs etcd | Compiled vs etcd |",
-        "|---|---|---|---|",
-        "| Rate | req/s | 30,000 vs 20,000 (**1.50×**) | – |",
-        "| Latency | p99 ms | 2 vs 3 (**1.50×**) | 1 vs 4 (**4.00×**) |",
-    ]
-
-
-def test_a_summary_has_no_factor_after_errors_or_without_etcd() -> None:
-    assert "| errors |" in summary(V2, {"v2": run_of(*RUN.rows, row(GET, "errors", 1, 0))})
-    alone = summary(V2, {"v2": run_of(Row(GET, "req/s", {"etcdpy": [5]}))})
-    assert "| Unit | Compiled |" in alone
-    assert "| GET, 64 clients | req/s | 5 |" in alone
 
 
 def test_a_saved_run_is_read_back_unchanged(tmp_path: Path) -> None:
@@ -57,7 +39,8 @@ def test_the_size_table_has_a_column_for_each_size_and_server() -> None:
     failed = Row("ten-million: did not finish", "errors", {"etcdpy": [1]})
     large = run_of(row("10,000 keys: load", "s", 9, 8), failed)
     assert size_table.table([small, large]).splitlines()[:4] == [
-        "| Step | Compiled, 10,000 keys | etcd, 10,000 keys | Pure Python, 1,000 keys |",
+        "| Step (etcdpy 1.2.3 on a processor) "
+        "| Compiled, 10,000 keys | etcd, 10,000 keys | Pure Python, 1,000 keys |",
         "|---|---|---|---|",
         "| Load, s | 9 | 8 | 1 |",
         "| Load: longest pause, ms | – | – | – |",

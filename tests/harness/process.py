@@ -85,6 +85,7 @@ class Member:
     to the address.
     """
 
+    sources = ROOT  # where etcdpy is imported from, or an unpacked package
     ctl_flags: Sequence[str] = ()
     python_options: Mapping[str, Any] = {}
 
@@ -105,7 +106,6 @@ class Member:
         self.log_path = directory / f"{name}.log"
         self.options = options
         self.limits = limits or Limits()
-        self.sources = ROOT  # where etcdpy is imported from, or an unpacked package
         self.clock: Path | None = None  # the file with its wall clock offset; etcdpy only
         self.resolv_conf: Path | None = None  # replaces /etc/resolv.conf; etcdpy only
         self.constants: dict[str, int] = {}  # overrides, by `module.NAME`; etcdpy only

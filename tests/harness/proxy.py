@@ -32,7 +32,7 @@ class Proxy(Member):
     def arguments(self) -> list[str]:
         """Return the whole command line."""
         return [
-            *self.kind.command(),
+            *self.command(),
             *(("--proxy", self._mode) if self._mode else ()),
             "--data-dir",
             str(self.data_dir),

@@ -4,7 +4,7 @@ import pytest
 
 from benchmarks import report
 from benchmarks.groups import GROUPS
-from benchmarks.summary import SELECTIONS
+from benchmarks.selections import SELECTIONS
 from etcdpy import __version__
 from tests.harness.process import ROOT
 
@@ -22,3 +22,10 @@ def test_the_stored_runs_have_every_group_and_every_summary_row() -> None:
     assert list(runs) == (names[: len(runs)] if ".dev" in __version__ else names)
     measured = {(row.case, row.unit) for run in runs.values() for row in run.rows}
     assert [key for keys in SELECTIONS.values() for key in keys if key not in measured] == []
+
+
+def test_the_stored_runs_are_from_one_commit_on_one_machine() -> None:
+    first, *others = (run.machine for run in report.stored().values())
+    assert [machine for machine in others if machine != first] == []
+    if ".dev" not in __version__:
+        assert first["version"].partition(".dev")[0] == __version__
