@@ -139,6 +139,8 @@ def test_a_command_under_a_lock_gets_exported_shell_options(tree: Path, tmp_path
     script = """
         set -e; shopt -s nullglob; export SHELLOPTS BASHOPTS
         "$0" --endpoints "$1" lock name -- bash -c '[[ -o errexit ]] && shopt -q nullglob'
+        LC_ALL=C.UTF-8 env -u SHELLOPTS latin1=$'caf\\xe9' SHELLOPTS=errexit \
+            "$0" --endpoints "$1" lock name -- bash -c '[[ -o errexit && $LC_ALL = C.UTF-8 ]]'
     """
     with Member(Kind.ETCDPY, tmp_path) as member:
         member.sources = tree
