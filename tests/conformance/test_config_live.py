@@ -56,6 +56,7 @@ OWN = {
     "console-read-only",
     "join",
     "max-feature-level",
+    "peer-websocket",
     "proxy-coalesce",
     "value-cache-bytes",
 }
