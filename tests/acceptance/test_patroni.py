@@ -156,7 +156,8 @@ def test_the_leader_key_outlasts_a_pause_of_the_store_unless_the_primary_is_dead
         took("paused, primary dead: the replica has the key", replaced_s)
         pair.primary.wait_until_accepts(insert(3), DEADLINE_S)
         took("paused, primary dead: the replica accepts writes", time.monotonic() - recovered_s)
-        assert replaced_s <= TIMES_S["ttl"] + TIMES_S["loop_wait"]
+        # This includes Patroni's own work. tests/tree/test_outages.py checks the key's exact end.
+        assert replaced_s < PAUSE_S + TIMES_S["loop_wait"]
 
 
 @pytest.mark.parametrize("kind", [Kind.ETCDPY], ids=str)  # etcd expires the key
