@@ -101,6 +101,7 @@ _WITH_ETCD_3_4 = Part(
     skips={
         **SKIPS,
         "the real etcd is older than": "the case needs etcd 3.5",
+        "etcd 3.5 is not on PATH": "the case needs etcd 3.5",
         "the real etcdutl is not on the PATH": "etcd 3.4 has none",
     },
 )
