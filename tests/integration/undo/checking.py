@@ -107,11 +107,15 @@ class _Person:
     ) -> list[Listed]:
         """Return the line of each directory that an accident has damaged, or of its whole run."""
         damaged, intact = history.keys(accident.api), history.intact.read(accident.api)
+        # A later write recreates an expired directory, but not its other keys.
+        incomplete = {key[: key.rfind(b"/") + 1] for key in intact if key not in damaged}
         hits = [
             _Hit(key, request.position, _directory_of(key) if len(request.changes) == 1 else b"")
             for request in accident.requests
             for key in sorted(request.changes)
-            if request.harms(key) and not is_same(damaged.get(key), intact.get(key))
+            if request.harms(key)
+            if not is_same(damaged.get(key), intact.get(key))
+            or (accident.kind == "set_wrong_ttl" and key in incomplete)
         ]
         name = f"accidents: {accident.kind}" if hits else "accidents that left no damage"
         self.result.counts[name] += 1
