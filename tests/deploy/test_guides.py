@@ -127,7 +127,7 @@ def upgrade_and_roll_back(machine: Machine, commit: str, version: str) -> list[H
     first.run("etcdctl put kept value")
     first.follow("upgrade", "snapshot save")
     for host in hosts:
-        host.install("etcdpy-0.7.0-1", ROOT)
+        host.install("etcdpy-0.8.0-1", ROOT)
         if commit != PREVIOUS:
             host.follow("upgrade", "echo ETCD_MAX")
         host.follow("upgrade", "ln -s")

@@ -16,14 +16,14 @@ from tests.harness.deadlines import DEADLINE_S
 from tests.harness.nginx import NGINX
 from tests.harness.ports import free_port
 from tests.harness.process import ROOT, Kind, Member, tied_to_parent, wait_until
-from tests.harness.releases import PREVIOUS, unpack_release
+from tests.harness.releases import WITHOUT_WEBSOCKETS, unpack_release
 from tests.harness.secure import Files, SecureCluster
 from tests.integration.upgrades import restart_with
 
 
 @pytest.mark.parametrize("setup", ["token", "mutual TLS", "nginx"])
 def test_an_upgrade_and_its_rollback_lose_no_write(setup: str, tmp_path: Path) -> None:
-    previous, token = unpack_release(PREVIOUS), tmp_path / "token"
+    previous, token = unpack_release(WITHOUT_WEBSOCKETS), tmp_path / "token"
     token.write_text("0123456789abcdef" * 4)
     if setup == "mutual TLS":
         files = Files.make(tmp_path / "tls")

@@ -92,6 +92,4 @@ def test_settings_and_errors_are_those_of_the_previous_release(seed, tmp_path):
     assert len(rows) == len(names)
     added = [row.name for row in SETTINGS.values() if row not in rows]
     cases = [file_case(example), *generated_cases(rows * 2, seed)]
-    # 0.6.0 starts an open member with this flag.
-    cases = [case for case in cases if "--root-password-file=" not in case.get("flags", ())]
     assert differences(cases, added, tmp_path)[:3] == []
