@@ -17,13 +17,15 @@ from etcdpy.cluster.peers.transport import PeerTransport
 from etcdpy.consensus.status import Status
 from etcdpy.tree.tree import Tree
 
-#: The most by which doubt delays a TTL, or a dead holder's lock could stay for years. It exceeds
-#: the error of a wrong time zone.
-DOUBT_NS_MAX: Final = 24 * 3600 * NS_PER_S
+#: The most by which a tie delays a TTL, or a dead holder's lock could stay for years. It exceeds
+#: the error of a wrong time zone. A jump has no such limit, because a freeze can last for days.
+TIE_NS_MAX: Final = 24 * 3600 * NS_PER_S
 #: The clocks are compared again once the local one has moved this far, by running or by a jump.
 _REUSE_NS: Final = NS_PER_S // 10
 #: The time of a SYNC can be this far ahead, because a leader near the median uses its own clock.
 _SYNC_ERROR_NS: Final = 2 * DIFFERENCE_MAX_NS
+
+_Span = tuple[int, int]  # the earliest and the latest time that may be right
 
 
 class ClusterClock:
@@ -82,38 +84,59 @@ class ClusterClock:
                 continue
             if old is not None and _agree(old.peer_ns, new.peer_ns):
                 # Our steady clock has not stopped, so the other readings of that time hold too.
-                held = [one for one in valid_at if _agree(valid_at[one], old.own_ns)]
+                held = [one for one in valid_at if _agree(valid_at[one], valid_at[peer.member_id])]
                 valid_at.update(dict.fromkeys(held, new.own_ns))
             readings[peer.member_id], valid_at[peer.member_id] = new, new.own_ns
 
-    def _vote(self, now_ns: int, own_ns: int) -> tuple[int, int]:
-        """Return the earliest and the latest time that the median may be."""
-        # If our clock has jumped since a reading, it may be wrong now. Or this machine was frozen,
-        # steady clock included, and the reading is outdated. Only the next pong can tell.
+    def _vote(self, now_ns: int, own_ns: int) -> _Span:
         clocks = {self._transport.identity.member_id: [now_ns]}
         for member_id, reading in self._readings.items():
-            peer_ns = now_ns - own_ns + reading.peer_ns
-            clocks[member_id], jump_ns = [peer_ns], own_ns - self._valid_at[member_id]
-            if not _agree(jump_ns, 0) and not _agree(peer_ns, now_ns):  # the latter is a correction
-                # After a freeze, our clock is either right or as wrong as it was before.
-                clocks[member_id] += now_ns, peer_ns + jump_ns
+            jump_ns = own_ns - self._valid_at[member_id]
+            clocks[member_id] = _possible_times(now_ns - own_ns + reading.peer_ns, now_ns, jump_ns)
         known = (clocks[voter] for voter in self._status.conf.voters if voter in clocks)
         votes = [vote for vote in known if vote[0] >= RELEASED_NS]
         if not votes:
             return self._local.now_ns(), self._local.now_ns()
-        low, high = (len(votes) - 1) // 2, len(votes) // 2
-        # The leader may know a clock that breaks our tie, and the log shows its time.
         synced_ns = self._tree.expiry.outages.synced_ns
-        likely_ns = max(sorted(votes)[low][0], synced_ns)
-        latest_ns = min(sorted(map(max, votes))[high], likely_ns + DOUBT_NS_MAX)
+        earliest_ns, latest_ns = _resolve_doubt(votes, synced_ns)
         slow_ns = (now_ns - own_ns) * 999 // 1000  # our steady clock may run fast
-        running_ns = min(max(synced_ns - _SYNC_ERROR_NS, slow_ns + self._log_offset_ns), latest_ns)
-        if synced_ns != self._synced_ns and running_ns > synced_ns + _SYNC_ERROR_NS:
-            running_ns = synced_ns - _SYNC_ERROR_NS  # the leader may know of a correction
+        is_new = synced_ns != self._synced_ns
+        running_ns = _running_time(slow_ns + self._log_offset_ns, latest_ns, synced_ns, is_new)
         self._log_offset_ns, self._synced_ns = running_ns - slow_ns, synced_ns
-        # If doubt set the log's time back, its return would count as an outage of that length.
-        floor_ns = max(min(synced_ns, latest_ns), running_ns, RELEASED_NS)
-        return max(sorted(map(min, votes))[low], floor_ns), latest_ns
+        return max(earliest_ns, running_ns), latest_ns
+
+
+def _median(times_ns: list[int]) -> _Span:
+    """Rule 1. The two results differ only in a tie."""
+    ordered = sorted(times_ns)
+    return ordered[(len(ordered) - 1) // 2], ordered[len(ordered) // 2]
+
+
+def _possible_times(peer_ns: int, now_ns: int, jump_ns: int) -> list[int]:
+    """Rule 2. Return what a peer's clock may show, if ours has jumped since we read `peer_ns`."""
+    if _agree(jump_ns, 0) or _agree(peer_ns, now_ns):  # the latter is a correction
+        return [peer_ns]
+    # Our clock has gone wrong. Or this machine was frozen, steady clock included, and our clock is
+    # either right or as wrong as it was before. Only the next pong can tell.
+    return [peer_ns, now_ns, peer_ns + jump_ns]
+
+
+def _resolve_doubt(votes: list[list[int]], synced_ns: int) -> _Span:
+    """Rule 3. Each vote lists the times that one voter's clock may show."""
+    earliest_ns, _ = _median([min(vote) for vote in votes])
+    low_ns, high_ns = _median([max(vote) for vote in votes])
+    # The leader may know a clock that breaks our tie, and the log shows its time.
+    latest_ns = min(high_ns, max(low_ns, synced_ns) + TIE_NS_MAX)
+    # If doubt set the log's time back, its return would count as an outage of that length.
+    return max(earliest_ns, min(synced_ns, latest_ns), RELEASED_NS), latest_ns
+
+
+def _running_time(counted_ns: int, latest_ns: int, synced_ns: int, is_new_sync: bool) -> int:
+    """Rule 4. `counted_ns` is the previous result plus the steady time since."""
+    running_ns = min(max(synced_ns - _SYNC_ERROR_NS, counted_ns), latest_ns)
+    if is_new_sync and running_ns > synced_ns + _SYNC_ERROR_NS:
+        return synced_ns - _SYNC_ERROR_NS  # the leader may know of a correction
+    return running_ns
 
 
 def _agree(one_ns: int, other_ns: int) -> bool:

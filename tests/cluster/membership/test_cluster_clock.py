@@ -70,7 +70,7 @@ def test_the_time_is_the_median_of_the_voters(errors, options, expected):
 
 @pytest.mark.parametrize(
     ("jump", "in_doubt"),
-    [(45, (45, 0)), (-45, (0, -45)), (YEAR, (DAY, 0)), (-YEAR, (0, -YEAR))],
+    [(45, (45, 0)), (-45, (0, -45)), (YEAR, (YEAR, 0)), (-YEAR, (0, -YEAR))],
 )
 def test_one_pong_ends_the_doubt_after_a_jump(jump, in_doubt):
     machines = Machines(0, 0, 0)
@@ -87,6 +87,15 @@ def test_a_frozen_machine_does_not_trust_its_old_readings():
     machines.true_ns += HOUR * S
     assert machines.read() == machines.ping(silent=[2, 3, 4]) == (0, -HOUR)
     assert machines.ping(silent=[3, 4]) == (0, 0)
+
+
+@pytest.mark.parametrize("size", [2, 3, 5])
+def test_a_ttl_starts_on_time_right_after_a_freeze_of_days(size):
+    machines = Machines(*[0] * size)
+    machines.tree.expiry.outages.synced_ns = machines.true_ns
+    machines.true_ns += 3 * DAY * S
+    assert machines.read()[0] == 0
+    assert machines.ping() == (0, 0)
 
 
 def test_the_log_keeps_a_tie_from_starting_a_ttl_before_the_leaders_time():
@@ -169,7 +178,8 @@ def test_one_wrong_clock_never_shortens_a_ttl(size, wrong):
         machines.errors[wrong] = chance.choice((0, 45, -45, HOUR, YEAR, -YEAR, EPOCH))
         silent = chance.sample(range(1, size), chance.randrange(size))
         start, end = machines.ping(silent)
-        assert end <= 0 <= start <= DAY
+        assert end <= 0 <= start
+        assert start <= DAY or (wrong == 0 and len(silent) == size - 1)  # it may be a freeze
         assert silent or (start, end) == (0, 0)
 
 

@@ -41,8 +41,11 @@ class Clocks:
         while stamp_ns in self.stamps:
             stamp_ns += 1
         process = current_process()
-        is_in_doubt = voter_count == 2 or _find_state(process) != self._sure.get(process)
-        ahead_s = min(stamp_ns / 1e9 - EPOCH_S - KERNEL.now, DAY_S)
+        state, sure = _find_state(process), self._sure.get(process)
+        is_in_doubt = voter_count == 2 or state != sure
+        ahead_s = stamp_ns / 1e9 - EPOCH_S - KERNEL.now
+        if state == sure or not process.machine.jump_count:  # only its own jump looks like a freeze
+            ahead_s = min(ahead_s, DAY_S)
         is_excused = is_in_doubt and self.tolerance_s and abs(ahead_s) > TOLERANCE_S / 2
         doubt_s = ahead_s if is_excused else 0.0
         hidden_s = min(max(0.0, -doubt_s), self._find_hidden_freeze_s(process))
