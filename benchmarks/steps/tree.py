@@ -12,7 +12,6 @@ from collections.abc import Callable
 from typing import TypeVar
 
 from etcdpy.tree.command import Command, CommandKind, decode, encode
-from etcdpy.tree.event import NodeView, new_view
 from etcdpy.tree.tree import Tree, apply
 from tests.tree import writes
 from tests.tree.rows import restore, rows
@@ -43,9 +42,6 @@ def resident_mb() -> int:
 def operations() -> None:
     tree = Tree()
     key, new, ttl = b"/1/d/key", b"/1/d/new", b"/1/d/ttl"
-    view = (key, VALUE, False, None, 0, None, 1, 1)
-    microseconds("NodeView(*fields)", lambda: NodeView(*view))
-    microseconds("new_view(fields)", lambda: new_view(view))
     microseconds("set, existing key", lambda: writes.set_(tree, key, value=VALUE, now_ns=NOW_NS))
     microseconds("get", lambda: tree.get(key, NOW_NS))
     microseconds(

@@ -24,8 +24,6 @@ from etcdpy.consensus.messages import (
     Message,
     MessageKind,
     SnapshotMeta,
-    make_entry,
-    make_message,
 )
 
 # IDs and indexes are unsigned 64-bit numbers, which is also msgpack's widest integer.
@@ -155,8 +153,8 @@ def _message(fields: Any) -> Message:  # noqa: PLR0912
         raise _malformed("term or commit index is too large")
     if index > POSITION_MAX and kind is not MessageKind.TRANSFER:  # there, it is a member ID
         raise _malformed("index is too large")
-    message = make_message(
-        (kind, to, sender, term, index, log_term, commit, rows, is_rejected, hint, context, meta)
+    message = Message(
+        kind, to, sender, term, index, log_term, commit, rows, is_rejected, hint, context, meta
     )
     if meta is not None or kind is SNAPSHOT:
         _check_snapshot(message)
@@ -170,7 +168,7 @@ def _message(fields: Any) -> Message:  # noqa: PLR0912
 
 
 def _entries(rows: Any) -> tuple[Entry, ...]:
-    bytes_max = ENTRY_BYTES_MAX
+    entries = []
     for row in rows:
         if type(row) is not tuple or len(row) != 4:
             raise _malformed("an entry must have four fields")
@@ -179,11 +177,12 @@ def _entries(rows: Any) -> tuple[Entry, ...]:
             raise _malformed("an entry's term, index or kind is not an unsigned integer")
         if kind not in _ENTRY_KINDS:
             raise _malformed("unknown entry kind")
-        if type(data) is not bytes or len(data) > bytes_max:
+        if type(data) is not bytes or len(data) > ENTRY_BYTES_MAX:
             raise _malformed("entry data is not bytes or is too large")
         if kind == _CONF_CHANGE:
             decode_conf_change(data)
-    return tuple(map(make_entry, rows))
+        entries.append(Entry(term, index, kind, data))
+    return tuple(entries)
 
 
 def _snapshot_meta(fields: Any) -> SnapshotMeta:

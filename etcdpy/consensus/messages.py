@@ -4,9 +4,8 @@ The names follow the Raft paper and etcd-io/raft. Entries are tuples because the
 packs and unpacks thousands of them per batch.
 """
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from enum import IntEnum
-from functools import partial
 from typing import Final, NamedTuple
 
 
@@ -31,13 +30,10 @@ EntryTuple = tuple[int, int, int, bytes]  # term, index, kind, data
 # Memory overhead of an entry: a 4-tuple, two integers and the header of a bytes object.
 ENTRY_MEMORY_BYTES: Final = 160
 
-# `Entry(...)` runs a Python frame and is three times slower (`benchmarks.steps.consensus`).
-make_entry: Final[Callable[[EntryTuple], Entry]] = partial(tuple.__new__, Entry)
-
 
 def make_entries(rows: Iterable[EntryTuple]) -> list[Entry]:
     """Build entries from tuples that have already been validated."""
-    return list(map(make_entry, rows))
+    return [Entry(term, index, kind, data) for term, index, kind, data in rows]
 
 
 def size_of(entries: Iterable[EntryTuple]) -> int:
@@ -261,9 +257,6 @@ class Message(NamedTuple):
         """Whether the sender of a leadership probe, or of its response, has a stalled disk."""
         return self.is_rejected
 
-
-# Builds a message from a tuple of all its fields, without the Python frame of `Message(...)`.
-make_message: Final[Callable[[Iterable[object]], Message]] = partial(tuple.__new__, Message)
 
 # The messages that are sent only after the WAL write. They are selected by kind and not by the
 # sender's role, because the role can change within a batch.

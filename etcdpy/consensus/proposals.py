@@ -26,7 +26,6 @@ from etcdpy.consensus.messages import (
     Entry,
     EntryKind,
     Message,
-    make_entry,
 )
 from etcdpy.consensus.state import QueuedProposal, State
 
@@ -133,7 +132,7 @@ def _forward(state: State, kind: EntryKind, queue: deque[QueuedProposal]) -> Non
         state.post(
             PROPOSE,
             state.leader_id,
-            entries=[make_entry((0, 0, kind, data)) for data in datas],
+            entries=[Entry(0, 0, kind, data) for data in datas],
             context=state.new_request_id(),
         )
 

@@ -27,7 +27,6 @@ effect as if that Apply had got further, because no message is stepped in betwee
 from collections.abc import Collection, Sequence
 from typing import NamedTuple
 
-from etcdpy.base.tuples import fast_constructor
 from etcdpy.consensus.core import Raft, Ready
 from etcdpy.consensus.inbox import Batch
 from etcdpy.consensus.messages import (
@@ -81,9 +80,6 @@ class Persist(NamedTuple):
 
     hard_state: HardState | None  # None if unchanged
     entries: Sequence[Entry]
-
-
-_make_persist = fast_constructor(Persist)
 
 
 class SendAfterPersist:
@@ -201,7 +197,7 @@ class Pump:
     def _persist(self, ready: Ready, actions: list[Action]) -> None:
         """Add the Persist and Install actions, with Apply in the right position among them."""
         if ready.snapshot is None:
-            actions.append(_make_persist((ready.hard_state, ready.entries)))
+            actions.append(Persist(ready.hard_state, ready.entries))
             self._apply(actions)
             return
         self._apply(actions)

@@ -21,7 +21,6 @@ from etcdpy.consensus.messages import (
     MessageKind,
     SnapshotMeta,
     SnapshotRequest,
-    make_entry,
     size_of,
 )
 from etcdpy.consensus.progress import PROBE, REPLICATE, Progress, ProgressState
@@ -41,7 +40,7 @@ def append_own(state: State, kind: int, datas: Sequence[bytes]) -> None:
     for data in datas:
         index += 1
         size_bytes += len(data)
-        entries.append(make_entry((term, index, kind, data)))
+        entries.append(Entry(term, index, kind, data))
     state.log.append(entries)
     state.uncommitted_bytes += size_bytes
     state.log_room.use(size_bytes)

@@ -11,7 +11,6 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from etcdpy.base.errors import FatalError
-from etcdpy.base.tuples import fast_constructor
 from etcdpy.consensus.interfaces import RandomSource, Storage
 from etcdpy.consensus.log import RaftLog
 from etcdpy.consensus.log_room import LogRoom
@@ -30,14 +29,12 @@ from etcdpy.consensus.messages import (
     SnapshotMeta,
     SnapshotRequest,
     SoftState,
-    make_message,
 )
 from etcdpy.consensus.progress import Inflights, Progress, ProgressState
 from etcdpy.consensus.terms import TermStart
 
 # Read and forward IDs count up from a random number below this, so they stay well within 64 bits.
 _REQUEST_ID_START_MAX = 2**62
-_make_hard_state = fast_constructor(HardState)
 
 
 @dataclass(frozen=True, slots=True)
@@ -244,7 +241,7 @@ class State:
     @property
     def hard_state(self) -> HardState:
         """The current term, vote and commit index."""
-        return _make_hard_state((self.term, self.vote, self.log.commit))
+        return HardState(self.term, self.vote, self.log.commit)
 
     @property
     def is_leader(self) -> bool:
@@ -337,8 +334,8 @@ class State:
         me = self.id
         assert to != me
         term = term or self.term
-        message = make_message(
-            (kind, to, me, term, index, log_term, commit, entries, is_rejected, hint, context, None)
+        message = Message(
+            kind, to, me, term, index, log_term, commit, entries, is_rejected, hint, context
         )
         if kind in KINDS_AFTER_PERSIST:
             self.messages_after_persist.append(message)

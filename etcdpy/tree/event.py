@@ -5,9 +5,7 @@ Paths are full internal paths (`/1/foo` is the client's `/foo`), which `server.v
 spec/v2/keys.md sections 8 and 9.
 """
 
-from collections.abc import Callable
-from functools import partial
-from typing import NamedTuple, cast
+from typing import NamedTuple
 
 GET = "get"
 SET = "set"
@@ -58,11 +56,3 @@ class Event(NamedTuple):
 
 #: A `NodeView`, or a plain tuple of its fields, which is faster to build and to unpack.
 ViewFields = tuple[bytes, bytes | None, bool, int | None, int, int, int]
-
-# These build a value from a tuple of all its fields in about half the time of the normal
-# constructor (benchmarks/steps/tree.py: 0.15 against 0.24 us). Each write builds three.
-new_view = cast("Callable[[ViewFields], NodeView]", partial(tuple.__new__, NodeView))
-new_event = cast(
-    "Callable[[tuple[str, NodeView, NodeView | None, int, bool]], Event]",
-    partial(tuple.__new__, Event),
-)

@@ -11,7 +11,7 @@ from typing import Final
 from etcdpy.base.error_texts import KEY_NOT_FOUND, NOT_A_DIRECTORY
 from etcdpy.base.errors import EtcdError
 from etcdpy.base.go.durations import NS_PER_S
-from etcdpy.tree.event import NodeView, new_view
+from etcdpy.tree.event import NodeView
 from etcdpy.tree.paths import ROOT, below
 
 TTL_S_MIN: Final = -9_223_372_036  # a duration is a signed 64-bit count of nanoseconds
@@ -73,16 +73,9 @@ def view(node: Node, path: bytes, now_ns: int) -> NodeView:
     ttl = 0 if expiration_ns is None else ttl_s(expiration_ns, now_ns)
     if ttl < 1 and node.renewal is not None and (ttl or node.renewal[0] != expiration_ns):
         ttl = 1  # it outlasts an outage, and SkyDNS would read a negative number as unsigned
-    return new_view(
-        (
-            path,
-            None if is_dir else node.value,
-            is_dir,
-            expiration_ns,
-            ttl,
-            node.modified_index,
-            node.created_index,
-        )
+    value = None if is_dir else node.value
+    return NodeView(
+        path, value, is_dir, expiration_ns, ttl, node.modified_index, node.created_index
     )
 
 

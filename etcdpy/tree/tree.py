@@ -30,8 +30,6 @@ from etcdpy.tree.event import (
     UPDATE,
     Event,
     NodeView,
-    new_event,
-    new_view,
 )
 from etcdpy.tree.expiry import Expiry
 from etcdpy.tree.history import History
@@ -139,7 +137,7 @@ class Tree:
         if prev is None:
             node = self._create_with_parents(node, names, depth)
         shown = self._write_new(node, path, value, command)
-        return self._publish(new_event((SET, shown, prev, index, is_refresh)))
+        return self._publish(Event(SET, shown, prev, index, is_refresh))
 
     def create(self, command: Command) -> Event:
         """Create a file or directory that does not exist yet.
@@ -165,7 +163,7 @@ class Tree:
         index = self.index = self.index + 1
         node = self._create_with_parents(node, names, depth)
         shown = self._write_new(node, path, command.value, command)
-        return self._publish(new_event((CREATE, shown, None, index, False)))
+        return self._publish(Event(CREATE, shown, None, index))
 
     def update(self, command: Command) -> Event:
         """Replace a file's value and TTL, or a directory's TTL.
@@ -283,7 +281,7 @@ class Tree:
                 continue
             postponed_count += 1
             if expiry.journal is not None:
-                expiry.journal.append(new_event((UPDATE, view(node, path, now_ns), None, 0, True)))
+                expiry.journal.append(Event(UPDATE, view(node, path, now_ns), None, 0, True))
         return events
 
     # Watching
@@ -345,7 +343,7 @@ class Tree:
             self.usage.size_bytes += grown
         node.value = value
         ttl = 0 if expiration_ns is None else ttl_s(expiration_ns, command.now_ns)
-        return new_view((path, shown_value, is_dir, expiration_ns, ttl, index, index))
+        return NodeView(path, shown_value, is_dir, expiration_ns, ttl, index, index)
 
     def _rewrite(self, action: str, node: Node, command: Command) -> Event:
         """Update an existing node: the value and TTL of a file, or the TTL of a directory.
@@ -368,7 +366,7 @@ class Tree:
         shown = view(node, path, now_ns)
         if node.children is not None:
             shown = shown._replace(modified_index=index)
-        return self._publish(new_event((action, shown, prev, index, is_refresh)))
+        return self._publish(Event(action, shown, prev, index, is_refresh))
 
     def _remove(
         self, action: str, node: Node, path: bytes, names: list[bytes], now_ns: int
@@ -385,8 +383,8 @@ class Tree:
         """Finish the removal of a node that has left its directory and the expiry index."""
         prev = view(node, path, now_ns)
         index = self.index = self.index + 1
-        shown = new_view((path, None, prev.is_dir, None, 0, index, node.created_index))
-        event = new_event((action, shown, prev, index, False))
+        shown = NodeView(path, None, prev.is_dir, None, 0, index, node.created_index)
+        event = Event(action, shown, prev, index)
         if node.children and (self.hub.count or self.expiry):
             clean_up_subtree(node, event, self.expiry, self.hub)
         if names[0] == KEYS_NAME:

@@ -18,7 +18,6 @@ from etcdpy.base.logs import fields
 from etcdpy.base.machine import UNFINISHED, Commands, EntryPosition, Machine
 from etcdpy.base.system.garbage_collector import freeze_existing_objects
 from etcdpy.base.system.processors import thread_time
-from etcdpy.base.tuples import fast_constructor
 from etcdpy.cluster.apply import entries as envelopes
 from etcdpy.cluster.apply.level import NUMBER as LEVEL_MACHINE
 from etcdpy.cluster.apply.level import Level, encode_no_op
@@ -36,7 +35,6 @@ EntryChecks = Mapping[EntryKind, Callable[[bytes], None]]
 
 
 _CONF_CHANGE: Final = int(EntryKind.CONF_CHANGE)
-_make_applied: Final = fast_constructor(Applied)
 
 #: The threshold for logging a slow apply, as in etcd.
 SLOW_APPLY_NS = 100_000_000
@@ -294,7 +292,7 @@ class EntryApplier:
         took_ns = time.perf_counter_ns() - began_ns
         if took_ns > self._slow_ns:
             self._log_slow(entries, took_ns)
-        return _make_applied((self.applied, rejected, False))
+        return Applied(self.applied, rejected)
 
     def _log_slow(self, entries: Sequence[Entry], took_ns: int) -> None:
         self.slow_count += 1

@@ -7,6 +7,7 @@ Source: spec/v2/keys.md sections 16 and 17.
 
 import time
 from collections.abc import Callable, Hashable
+from dataclasses import dataclass
 from http import HTTPStatus
 from typing import NamedTuple, Protocol
 
@@ -60,7 +61,8 @@ class Caller(NamedTuple):
     requester: Requester | None = None
 
 
-class Request(NamedTuple):
+@dataclass(slots=True)
+class Request:
     """A request as input for parsers. The path is decoded; the query and the body are raw."""
 
     method: str

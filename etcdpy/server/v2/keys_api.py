@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING, Any
 from etcdpy.base.errors import EtcdError
 from etcdpy.base.http_defaults import BODY_BYTES_MAX
 from etcdpy.base.loops import to_thread
-from etcdpy.base.tuples import fast_constructor
 from etcdpy.http.exchange import Exchange
 from etcdpy.http.messages.body_buffer import BodyError
 from etcdpy.http.messages.request_head import CHUNKED
@@ -23,12 +22,11 @@ from etcdpy.server.v2.backend import Backend
 from etcdpy.server.v2.listing import ListingSender
 from etcdpy.server.v2.metering import Metering
 from etcdpy.server.v2.params import EMPTY_OBJECT
-from etcdpy.server.v2.plans import RAW_PREFIX, Plan, ReadPlan, WritePlan
+from etcdpy.server.v2.plans import RAW_PREFIX, Plan, WatchPlan, WritePlan
 from etcdpy.server.v2.reading import Reads
 from etcdpy.server.v2.responses import KeysResponses
 from etcdpy.server.v2.waiting import Waits
 from etcdpy.server.v2.writing import Write
-from etcdpy.tree.paths import KEYS_ROOT
 
 if TYPE_CHECKING:
     from etcdpy.server.v2.audit.keys import KeysAudit
@@ -36,28 +34,81 @@ if TYPE_CHECKING:
 # A longer form may hold millions of fields and escapes, so it is parsed in a thread.
 _SHORT_FORM_BYTES_MAX = 256 * 1024
 _PREFIX_SIZE = len(plans.PREFIX)
-_new_request = fast_constructor(Request)
+
+#: Runs a coroutine in a task. The coroutine must end the exchange.
+Spawn = Callable[[Exchange, Coroutine[Any, Any, None]], None]
+
+
+class Dispatcher:
+    """Owns the reads, writes and waits, so that only an authorized request can reach them."""
+
+    def __init__(self, responses: KeysResponses, spawn: Spawn) -> None:
+        self._authorizer = responses.backend.authorizer
+        self._responses = responses
+        self._reads = Reads(responses, ListingSender(responses, spawn))
+        self._waits = Waits(responses, self._reads, self.run_if_allowed)
+        self._spawn = spawn
+
+    def run_if_allowed(self, plan: Plan | None, exchange: Exchange) -> None:
+        """Run or reject a request. The most common one, a GET without parameters, has no plan."""
+        authorizer, pending = self._authorizer, None
+        # Call `is_enabled` once per request: as in etcd, it counts in `/v2/stats/store`.
+        if authorizer.store.is_enabled():
+            key = plans.key_of(exchange.path)  # as requested, not normalized
+            is_write = isinstance(plan, WritePlan)
+            is_recursive = plan is not None and plan.is_recursive
+            try:
+                pending = authorizer.authorize_key(exchange.caller, key, is_write, is_recursive)
+            except EtcdError as error:
+                self._responses.reject(error, exchange)
+                return
+        if pending is None:
+            self._run(plan, exchange)
+        else:
+            self._spawn(exchange, self._run_after(pending, plan, exchange))
+
+    async def _run_after(self, check: PendingCheck, plan: Plan | None, exchange: Exchange) -> None:
+        """Run the request once the password has been checked, unless the client has left."""
+        try:
+            await check()
+        except EtcdError as error:
+            self._responses.reject(error, exchange)
+            return
+        if exchange.is_waiting:
+            self._run(plan, exchange)
+        else:
+            exchange.abort()
+
+    def _run(self, plan: Plan | None, exchange: Exchange) -> None:
+        if plan is None:
+            self._reads.read_value(exchange, exchange.path[_PREFIX_SIZE:])
+        elif isinstance(plan, WritePlan):
+            Write(self._responses, plan, exchange).admit()
+        elif isinstance(plan, WatchPlan):
+            self._waits.watch(plan, exchange)
+        elif plan.is_quorum:
+            self._waits.read_with_quorum(plan, exchange)
+        else:
+            method = exchange.head.method
+            self._responses.traffic.received[method] += 1
+            self._reads.read(plan, exchange, method)
 
 
 class KeysApi:
-    """Parses, authorizes and dispatches each request."""
+    """Parses each request, and passes it to the `Dispatcher`."""
 
     def __init__(
         self,
         backend: Backend,
-        spawn: Callable[[Exchange, Coroutine[Any, Any, None]], None],
+        spawn: Spawn,
         body_bytes_max: int,
         metering: Metering | None = None,
         audit: "KeysAudit | None" = None,
     ) -> None:
-        """`spawn` runs a coroutine in a task. The coroutine must end the exchange."""
         self._short_bytes_max = min(body_bytes_max, _SHORT_FORM_BYTES_MAX)
         self._backend = backend
-        self._authorizer = backend.authorizer
-        self._traffic = backend.monitor.traffic
-        self._responses = responses = KeysResponses(backend, metering, audit)
-        self._reads = Reads(responses, ListingSender(responses, spawn))
-        self._waits = Waits(responses, self._reads, self._run_if_allowed)
+        self._responses = KeysResponses(backend, metering, audit)
+        self._dispatcher = Dispatcher(self._responses, spawn)
         self._spawn = spawn
 
     def serve(self, exchange: Exchange, *, is_json_safe: bool = False) -> None:
@@ -70,9 +121,7 @@ class KeysApi:
         if head.fields.is_from_browser and exchange.cors and plans.EXPOSED not in exchange.cors:
             exchange.cors += plans.EXPOSED
         if is_json_safe and not query and method == "GET":
-            # Call `is_enabled` once per request: as in etcd, it counts in `/v2/stats/store`.
-            if not self._authorizer.store.is_enabled() or self._authorize(None, exchange):
-                self._reads.read_value(exchange, path[_PREFIX_SIZE:])
+            self._dispatcher.run_if_allowed(None, exchange)
             return
         content_type = form = b""
         if method in plans.METHODS_WITH_BODY:
@@ -81,7 +130,7 @@ class KeysApi:
                 self._wait_for_form(exchange)
                 return
         try:
-            request = _new_request((method, path, query, content_type, form, b"", False))
+            request = Request(method, path, query, content_type, form)
             now_ns = self._backend.now_ns()
             if is_json_safe:
                 plan = plans.parse(request, now_ns)
@@ -90,59 +139,7 @@ class KeysApi:
         except EtcdError as error:
             self._responses.reject(error, exchange)
             return
-        if not self._authorizer.store.is_enabled() or self._authorize(plan, exchange):
-            self._run(plan, exchange)
-
-    def _run(self, plan: Plan, exchange: Exchange) -> None:
-        """Dispatch an authorized request."""
-        if isinstance(plan, ReadPlan):
-            if plan.is_quorum:
-                self._waits.read_with_quorum(plan, exchange)
-            else:
-                method = exchange.head.method
-                self._traffic.received[method] += 1
-                self._reads.read(plan, exchange, method)
-        elif isinstance(plan, WritePlan):
-            Write(self._responses, plan, exchange).admit()
-        else:
-            self._waits.watch(plan, exchange)
-
-    # Authorization
-
-    def _run_if_allowed(self, plan: Plan, exchange: Exchange) -> None:
-        if not self._authorizer.store.is_enabled() or self._authorize(plan, exchange):
-            self._run(plan, exchange)
-
-    def _authorize(self, plan: Plan | None, exchange: Exchange) -> bool:
-        """Return True if the request is authorized and can run now.
-
-        Otherwise it has been rejected, or a task will run it after checking the password. `plan` is
-        None for a GET without parameters, the most common request.
-        """
-        key = plans.key_of(exchange.path)  # as requested, not normalized
-        is_write = isinstance(plan, WritePlan)
-        is_recursive = plan is not None and plan.is_recursive
-        try:
-            pending = self._authorizer.authorize_key(exchange.caller, key, is_write, is_recursive)
-        except EtcdError as error:
-            self._responses.reject(error, exchange)
-            return False
-        if pending is not None:
-            plan = ReadPlan(KEYS_ROOT + key) if plan is None else plan
-            self._spawn(exchange, self._run_checked(plan, pending, exchange))
-        return pending is None
-
-    async def _run_checked(self, plan: Plan, pending: PendingCheck, exchange: Exchange) -> None:
-        """Execute the plan once the password has been checked, unless the client has left."""
-        try:
-            await pending()
-        except EtcdError as error:
-            self._responses.reject(error, exchange)
-            return
-        if exchange.is_waiting:
-            self._run(plan, exchange)
-        else:
-            exchange.abort()
+        self._dispatcher.run_if_allowed(plan, exchange)
 
     # Forms that are long, or arrive after their headers
 
@@ -174,14 +171,13 @@ class KeysApi:
         request = Request(head.method, exchange.path, exchange.query, head.fields.content_type)
         try:
             if plans.needs_body(request) or head.fields.body_size == len(EMPTY_OBJECT):
-                form = await exchange.read_whole(BODY_BYTES_MAX, plans.FORM_TOO_LARGE)
-                request = request._replace(body=form)
-                exchange.data = form  # for its size, which a chunked request does not declare
+                request.body = await exchange.read_whole(BODY_BYTES_MAX, plans.FORM_TOO_LARGE)
+                exchange.data = request.body  # a chunked request does not declare its size
             else:
                 has_body = head.fields.body_size != CHUNKED or bool(await exchange.read_body(0))
-                request = request._replace(has_unread_body=has_body)
+                request.has_unread_body = has_body
         except BodyError as body_error:  # mypyc allows one type per name in a coroutine
-            request = request._replace(body_error=body_error.cause, has_unread_body=True)
+            request.body_error, request.has_unread_body = body_error.cause, True
         now_ns = self._backend.now_ns()
         try:
             if len(request.body) <= _SHORT_FORM_BYTES_MAX:
@@ -191,7 +187,7 @@ class KeysApi:
         except EtcdError as error:
             self._responses.reject(error, exchange)
             return
-        self._run_if_allowed(plan, exchange)
+        self._dispatcher.run_if_allowed(plan, exchange)
 
 
 def _parse(request: Request, exchange: Exchange, now_ns: int) -> Plan:

@@ -6,12 +6,12 @@ and never awaits.
 Source: spec/v2/keys.md sections 6, 7, 9, 11 and 16.
 """
 
+from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 from etcdpy.base.error_texts import ERROR_TEXTS
 from etcdpy.base.errors import EtcdError
 from etcdpy.base.go.durations import NS_PER_S
-from etcdpy.base.tuples import fast_constructor
 from etcdpy.http.messages import wire
 from etcdpy.http.messages.form import FORM_TYPE, FormError, media_type
 from etcdpy.http.messages.wire import JSON_TYPE, Request, Response
@@ -49,7 +49,8 @@ _UPDATE: Final = CommandKind.UPDATE
 _COMPARE_AND_SWAP: Final = CommandKind.COMPARE_AND_SWAP
 
 
-class WritePlan(NamedTuple):
+@dataclass(slots=True)
+class WritePlan:
     """A change to propose."""
 
     command: Command
@@ -57,9 +58,6 @@ class WritePlan(NamedTuple):
     is_recursive: bool = False  # used only for the permission check
     is_raw: bool = False
     needs_directory: bool = False  # see `Params`
-
-
-_new_write = fast_constructor(WritePlan)
 
 
 class ReadPlan(NamedTuple):
@@ -74,9 +72,6 @@ class ReadPlan(NamedTuple):
     is_quorum: bool = False
     after: int | None = None
     is_raw: bool = False
-
-
-_new_read = fast_constructor(ReadPlan)
 
 
 class WatchPlan(NamedTuple):
@@ -113,13 +108,12 @@ def parse(request: Request, now_ns: int) -> Plan:
             return WatchPlan(
                 path, parsed.is_recursive, parsed.is_stream, parsed.wait_index, parsed.heartbeat_s
             )
-        is_quorum = parsed.is_quorum
-        return _new_read((path, parsed.is_recursive, parsed.is_sorted, is_quorum, None, False))
+        return ReadPlan(path, parsed.is_recursive, parsed.is_sorted, parsed.is_quorum)
     if method == "HEAD":
         return ReadPlan(path, parsed.is_recursive, parsed.is_sorted)
     command = command_of(method, path, parsed, now_ns)
-    return _new_write(
-        (command, parsed.is_value_hidden, parsed.is_recursive, False, parsed.needs_directory)
+    return WritePlan(
+        command, parsed.is_value_hidden, parsed.is_recursive, False, parsed.needs_directory
     )
 
 
@@ -143,12 +137,13 @@ def command_of(method: str, path: bytes, parsed: Params, now_ns: int) -> Command
         now_ns,
         path,
         parsed.value,
-        is_dir=is_dir,
-        is_unique=is_unique,
-        is_refresh=is_refresh,
-        expiration_ns=expiration_ns,
-        prev_value=prev_value,
-        prev_index=prev_index,
+        is_dir,
+        False,  # is_recursive; keywords would double the time of this call
+        is_unique,
+        is_refresh,
+        expiration_ns,
+        prev_value,
+        prev_index,
     )
 
 

@@ -30,7 +30,6 @@ import msgpack
 
 from etcdpy.base.errors import FatalError
 from etcdpy.base.go.os_errors import reason_of
-from etcdpy.base.tuples import fast_constructor
 from etcdpy.consensus.messages import EntryTuple
 from etcdpy.store.disk.files import Files, fatal_on_os_error, parent
 from etcdpy.store.wal.durable_end import LogPosition
@@ -46,9 +45,6 @@ from etcdpy.store.wal.record import (
 )
 from etcdpy.store.wal.replay import LogEnd
 from etcdpy.store.wal.segments import FrameLocation, OpenSegment, Scan, Segment, create_segment
-
-_make_link = fast_constructor(SegmentLink)
-_make_location = fast_constructor(FrameLocation)
 
 _CLOSED = "the write-ahead log is closed"
 #: Zeros are preallocated only after a frame whose body is smaller than this, and only while the
@@ -138,7 +134,7 @@ class Wal:
     def last_location(self) -> FrameLocation:
         """The location of the last frame."""
         end = self._link.end
-        return _make_location((self._current.path, self._salt, end - self._frame_bytes, end))
+        return FrameLocation(self._current.path, self._salt, end - self._frame_bytes, end)
 
     def append(self, hard_state: HardStateTuple | None, entries: Sequence[EntryTuple]) -> None:
         """Write one frame and make it durable. The entries may replace an uncommitted tail.
@@ -273,7 +269,7 @@ class Wal:
         """Write one frame and `zeros_bytes` zeros after it, without syncing."""
         sequence, offset, _ = self._link
         frame, crc = encode_frame(self._salt, kind, offset, body)
-        self._link = _make_link((sequence, offset + len(frame), crc))
+        self._link = SegmentLink(sequence, offset + len(frame), crc)
         self._frame_bytes = len(frame)
         self._average_bytes += (len(frame) - self._average_bytes) // 8
         if zeros_bytes:

@@ -68,7 +68,7 @@ V2_DEFECTS = {
 #: Defects of `after`, likewise.
 AFTER_DEFECTS = {
     "got the stale index": (  # the wait begins without a quorum read
-        "api = keys_api.KeysApi; run = api._run; api._run = lambda self, plan, exchange: ("
+        "api = keys_api.Dispatcher; run = api._run; api._run = lambda self, plan, exchange: ("
         " self._waits._wait_for_change(plan, plan.after, exchange) if getattr(plan, 'after', 0)"
         " else run(self, plan, exchange))"
     ),
