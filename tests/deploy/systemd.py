@@ -27,7 +27,7 @@ def variables(*parts: str) -> dict[str, str]:
     """Return the service's variables, with the paragraphs that start with `parts` uncommented."""
     paragraphs = (DEPLOY / "etcdpy.env").read_text().split("\n\n")
     assert all(any(one.startswith(f"# {part}") for one in paragraphs) for part in parts)
-    lines = [setting("Environment")]
+    lines = setting("Environment").split()
     for paragraph in paragraphs:
         prefix = "#" if paragraph.removeprefix("# ").startswith(parts) else ""
         lines += re.findall(rf"^{prefix}([A-Z_]+=.*)$", paragraph, re.MULTILINE)

@@ -240,7 +240,10 @@ def test_the_production_cluster_of_the_manual_of_0_5_0(
         return done.stdout + done.stderr
 
     def start(service: HardenedService) -> socket.socket:
-        lines = [setting("Environment"), *run(service, f"cat {setting('EnvironmentFile')}").split()]
+        lines = [
+            *setting("Environment").split(),
+            *run(service, f"cat {setting('EnvironmentFile')}").split(),
+        ]
         return service.up(dict(line.split("=", 1) for line in lines))
 
     for service in services:

@@ -47,6 +47,12 @@ def test_a_member_that_a_stray_signal_ends_is_restarted() -> None:
     assert set(setting("RestartForceExitStatus").split()) == {"SIGHUP", "SIGINT", "SIGTERM"}
 
 
+def test_the_member_has_priority_but_leaves_its_neighbours_cpu_time() -> None:
+    """A nice level is a factor of 1.25, and the default weight is 100. Source: sched(7)."""
+    assert 5 <= 1.25 ** -int(setting("Nice")) <= 10
+    assert 5 <= int(setting("CPUWeight")) / 100 <= 10
+
+
 def test_the_boot_does_not_wait_for_a_quorum() -> None:
     """A target waits for each wanted unit with default dependencies. Source: systemd.target(5)."""
     assert setting("DefaultDependencies") == "no"

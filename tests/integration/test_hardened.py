@@ -14,7 +14,7 @@ from tests.harness.process import ROOT, Kind, Member, wait_until
 from tests.harness.seccomp import filtered, service_calls
 
 #: The lines of the unit that `service_calls` emulates.
-FILTER = ["@system-service", "~@privileged @resources"]
+FILTER = ["@system-service", "~@privileged @resources", "sched_setattr"]
 #: What `ProcSubset=pid` and `UMask=0077` do.
 CONFINE = 'mount -t proc -o subset=pid proc /proc && umask 0077 && exec "$@"'
 METRIC_NAMES = ("resident_memory_bytes", "virtual_memory_bytes", "start_time_seconds", "open_fds")
@@ -43,7 +43,9 @@ def skip_unless_confinable() -> None:
 def test_a_member_works_under_the_hardening_of_the_documented_unit(tmp_path: Path) -> None:
     unit = (ROOT / "deploy/etcdpy.service").read_text()
     assert re.findall("^SystemCallFilter=(.*)$", unit, re.MULTILINE) == FILTER
-    assert "SystemCallErrorNumber" not in unit
+    # A drop-in that forbids sched_setattr must not kill the member. The filter of the tests does
+    # kill, so that no forbidden call goes unnoticed.
+    assert "\nSystemCallErrorNumber=EPERM\n" in unit
     for setting in ("ProcSubset=pid", "UMask=0077", "MemoryDenyWriteExecute=yes"):
         assert f"\n{setting}\n" in unit
     skip_unless_confinable()

@@ -12,7 +12,7 @@ The scheduler: the kernel does the work for a flush (see `store.disk.flusher`) o
 requested it, where it waits until the event loop's time slice ends, by default after several
 milliseconds. With 0.1 ms slices a busy member handles 5 % more writes. However, services often run
 under a seccomp filter that kills them for this system call (`SystemCallFilter=~@resources`), and a
-filter's rules cannot be queried. The call is therefore made only if there is no filter.
+filter's rules cannot be queried. Under a filter, the call therefore needs `ETCDPY_SCHED_SETATTR=1`.
 
 Source: sched_setattr(2), which sets the time slice since Linux 6.12; seccomp(2);
 proc_pid_status(5).
@@ -42,14 +42,14 @@ _UNFILTERED = b"\nSeccomp:\t0\n"
 def tune_scheduling() -> None:
     """Shorten the GIL switch interval and, where it is safe, the scheduler time slice."""
     sys.setswitchinterval(INTERVAL_S)
-    if sys.platform == "linux" and _has_no_seccomp_filter():
+    if sys.platform == "linux" and _is_call_safe():
         _request_short_time_slice()
 
 
-def _has_no_seccomp_filter() -> bool:
-    """Return whether the process runs without a seccomp filter."""
+def _is_call_safe() -> bool:
+    """Return whether the systemd unit allows sched_setattr, or there is no seccomp filter."""
     try:
-        return _UNFILTERED in _STATUS.read_bytes()
+        return os.environ.get("ETCDPY_SCHED_SETATTR") == "1" or _UNFILTERED in _STATUS.read_bytes()
     except OSError:
         return False
 

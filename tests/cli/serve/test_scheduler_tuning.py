@@ -4,6 +4,7 @@ import os
 import platform
 import subprocess
 import sys
+from collections.abc import Sequence
 from pathlib import Path
 
 import pytest
@@ -13,8 +14,11 @@ from etcdpy.cli.serve.scheduler_tuning import INTERVAL_S, TIME_SLICE_NS, tune_sc
 from etcdpy.cluster.snapshots import taking
 from etcdpy.server.replica import notifier
 from etcdpy.server.v2 import listing_body
+from tests.deploy import systemd
 from tests.harness.deadlines import DEADLINE_S
+from tests.harness.seccomp import filtered, service_calls
 
+SET_ATTRIBUTES = {"x86_64": 314, "aarch64": 274}
 GET_ATTRIBUTES = {"x86_64": 315, "aarch64": 275}
 #: The first Linux version that honours and reports a requested time slice.
 LINUX = (6, 12)
@@ -23,7 +27,6 @@ NICE = 3
 SHOW = """
 import ctypes, os, struct, sys
 from etcdpy.cli.serve.scheduler_tuning import tune_scheduling
-os.nice({nice})
 tune_scheduling()
 print(sys.getswitchinterval())
 attributes = ctypes.create_string_buffer(48)
@@ -40,7 +43,7 @@ def test_a_waiting_thread_runs_within_one_slice(slice_s: float) -> None:
     assert slice_s * 1e9 > TIME_SLICE_NS
 
 
-def run_and_show(first: str = "") -> str:
+def run_and_show(first: str = "", launcher: Sequence[str] = ()) -> str:
     """Run `first` and the tuning in a new process, and return what SHOW prints."""
     number = GET_ATTRIBUTES.get(platform.machine())
     release = tuple(int(part) for part in platform.release().split(".")[:2])
@@ -48,9 +51,9 @@ def run_and_show(first: str = "") -> str:
         pytest.skip("this system does not report time slices")
     if scheduler_tuning._UNFILTERED not in scheduler_tuning._STATUS.read_bytes():
         pytest.skip("a seccomp filter is active")
-    script = first + SHOW.format(number=number, nice=NICE)
+    script = first + SHOW.format(number=number)
     return subprocess.run(
-        [sys.executable, "-c", script],
+        ["nice", f"-n{NICE}", *launcher, sys.executable, "-c", script],
         check=True,
         capture_output=True,
         text=True,
@@ -70,6 +73,20 @@ def test_the_process_requests_a_short_time_slice_and_keeps_its_nice_value(first:
     interval, attributes = run_and_show(first).splitlines()
     assert float(interval) == INTERVAL_S
     assert attributes == f"{os.SCHED_OTHER} {os.nice(0) + NICE} {TIME_SLICE_NS}"
+
+
+@pytest.mark.skipif(platform.machine() not in SET_ATTRIBUTES, reason="unknown call numbers")
+@pytest.mark.parametrize("unit", ["current", "0.7.0", "stricter drop-in"])
+def test_the_process_survives_each_unit_and_gets_the_slice_under_ours(unit: str) -> None:
+    allowed, call = service_calls(platform.machine()), str(SET_ATTRIBUTES[platform.machine()])
+    with_variables = ["env", *systemd.setting("Environment").split()]
+    launcher = {
+        "current": filtered("only", allowed, with_variables),
+        "0.7.0": filtered("only", ",".join(set(allowed.split(",")) - {call}), []),
+        "stricter drop-in": filtered("refuse", call, with_variables),
+    }[unit]
+    slice_ns = int(run_and_show(launcher=launcher).split()[-1])
+    assert (slice_ns == TIME_SLICE_NS) == (unit == "current")
 
 
 @pytest.mark.parametrize("status", [b"Name:\tx\nSeccomp:\t2\nSeccomp_filters:\t1\n", None])
