@@ -246,8 +246,7 @@ class Exchange:
             return not self.is_done
         transport = connection.find_transport()
         sock = None if transport is None else transport.get_extra_info("socket")
-        is_closed = sock is not None and tcp_options.is_closed_by_peer(sock)
-        return not (is_closed or connection.is_half_closed)
+        return not (tcp_options.is_closed_by_peer(sock) or connection.is_half_closed)
 
     def header(self, name: str) -> str:
         """Return the value of the first header with this name, or an empty string."""

@@ -5,6 +5,7 @@ Otherwise it would later undo the writes that the client has meanwhile made at a
 
 import asyncio
 import socket
+import struct
 from contextlib import ExitStack
 from unittest.mock import Mock
 
@@ -134,6 +135,42 @@ def test_a_write_that_has_waited_in_the_kernels_queue_is_dropped():
             with connect(server.port) as sock:
                 sock.sendall(put(PATH, b"value=1"))
         assert get_key(server.port)[0] == 404
+
+
+def send_and_reset(sock):
+    with sock:
+        sock.sendall(put(PATH, b"value=1"))
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+
+
+def test_a_stopped_member_drops_a_write_whose_new_connection_was_reset():
+    with ServerThread() as server:
+        server.call(lambda: send_and_reset(connect(server.port)))  # the server's loop stands still
+        get_key(server.port)  # connections are accepted in order
+        check_that_nothing_is_left(server)
+
+
+@pytest.mark.parametrize("end", ["reset", "closed long ago", "half-closed just now"])
+def test_a_stopped_member_drops_a_write_on_a_reused_connection_if_its_client_left(monkeypatch, end):
+    monkeypatch.setattr(tcp_options, "HALF_CLOSE_WAIT_S", 0 if end == "closed long ago" else 1000)
+    with ServerThread() as server, connect(server.port) as sock:
+        sock.sendall(request(is_last=False))
+        read_response(sock)
+
+        def stand_still():
+            clock = server.server.read_budget.clock
+            server.server.read_budget.clock = lambda: clock() + 1
+            if end == "reset":
+                send_and_reset(sock)
+            else:
+                sock.sendall(put(PATH, b"value=1"))
+                sock.shutdown(socket.SHUT_WR)
+
+        server.call(stand_still)
+        if end == "half-closed just now":
+            assert read_all(sock).startswith(b"HTTP/1.1 201 ")
+        else:
+            check_that_nothing_is_left(server)
 
 
 def test_a_client_that_half_closes_at_once_is_served_from_the_kernels_queue(monkeypatch):

@@ -31,7 +31,7 @@ def _find_keepalive_options() -> tuple[int, ...]:
 _KEEPALIVE_OPTIONS = _find_keepalive_options()
 _NOTSENT_LOWAT: int = getattr(socket, "TCP_NOTSENT_LOWAT", 25 if sys.platform == "linux" else 0)
 _MACOS_SO_NWRITE = 0x1024
-_LINUX_TCP_INFO, _LINUX_CLOSE_WAIT = 11, 8
+_LINUX_TCP_INFO, _LINUX_CLOSE, _LINUX_CLOSE_WAIT = 11, 7, 8
 #: `tcpi_state` and `tcpi_last_data_recv` of Linux's `struct tcp_info`.
 _STATE_AND_SILENCE_MS = struct.Struct("B51xI")
 
@@ -61,12 +61,12 @@ def count_unacknowledged(connection: socket.socket) -> int:
     return 0
 
 
-def is_closed_by_peer(connection: socket.socket, silent_s: float = 0) -> bool:
-    """Return whether the peer has closed its side, and has sent no data for `silent_s`.
+def is_closed_by_peer(connection: socket.socket | None, silent_s: float = 0) -> bool:
+    """Return whether the peer sent a reset, or closed its side and sent no data for `silent_s`.
 
     This also works while there is unread data. It is always false except for TCP on Linux.
     """
-    if sys.platform != "linux":
+    if sys.platform != "linux" or connection is None:
         return False
     try:
         info = connection.getsockopt(
@@ -75,4 +75,5 @@ def is_closed_by_peer(connection: socket.socket, silent_s: float = 0) -> bool:
     except OSError:
         return False
     state, silent_ms = _STATE_AND_SILENCE_MS.unpack(info)
-    return bool(state == _LINUX_CLOSE_WAIT and silent_ms >= silent_s * 1000)
+    is_half_closed = state == _LINUX_CLOSE_WAIT and silent_ms >= silent_s * 1000
+    return bool(is_half_closed or state == _LINUX_CLOSE)

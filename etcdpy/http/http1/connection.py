@@ -14,6 +14,7 @@ import struct
 from contextlib import suppress
 from typing import cast
 
+from etcdpy.base.system import tcp_options
 from etcdpy.base.tasks import report
 from etcdpy.http.exchange import Channel, Exchange, ServerState
 from etcdpy.http.http1.receiver import BodyPart, Receiver, Rejection
@@ -35,6 +36,8 @@ LINGER_S = 0.5
 _READ_AHEAD_BYTES_MAX = 64 * 1024
 #: A body up to this size that arrives with its head is passed as bytes, without a `Body`.
 _SHORT_BYTES_MAX = 64 * 1024
+#: After this time without input, a request may have waited in the kernel for a stopped process.
+_QUIET_S = 0.5
 
 
 class Connection(Channel):
@@ -49,6 +52,7 @@ class Connection(Channel):
         "_is_reading_paused",
         "_is_reset_armed",
         "_is_turn_due",
+        "_received_s",
         "_receiver",
         "_send_timeout",
         "_timer",
@@ -59,6 +63,7 @@ class Connection(Channel):
     def __init__(self, server: ServerState, info: ConnectionInfo, heads: HeadReader) -> None:
         super().__init__(server, info, NO_ORIGIN)  # `connection_made` finds the origin
         self._receiver = Receiver(heads, server.limits.head_bytes_max)
+        self._received_s = server.read_budget.clock()
         self.transport: asyncio.Transport | None = None
         self.may_be_http2 = False  # on a port for both protocols, until the first bytes arrive
         self._exchange: Exchange | None = None
@@ -210,14 +215,23 @@ class Connection(Channel):
             if self.transport is not None and PREFACE.startswith(data[: len(PREFACE)]):
                 server.detect_protocol(self, data)
                 return
+        budget = server.read_budget
+        before_s, self._received_s = self._received_s, budget.clock()
+        if self._received_s - before_s > _QUIET_S and self._has_client_left():
+            self.abort()  # its write would undo those that the client has made since
         if not self._is_closing:
             self._receiver.feed(data)
-            budget = server.read_budget
-            if budget.clock() < budget.until_s or budget.renew():
+            if self._received_s < budget.until_s or budget.renew():
                 self.process_input()
             else:
                 self._wait_for_turn()
                 self._update_reading()
+
+    def _has_client_left(self) -> bool:
+        if self.transport is None or self._exchange is not None or not self._receiver.is_idle:
+            return False  # a client that has half-closed may still be reading earlier responses
+        sock = self.transport.get_extra_info("socket")
+        return tcp_options.is_closed_by_peer(sock, tcp_options.HALF_CLOSE_WAIT_S)
 
     def eof_received(self) -> bool:
         """Keep the sending side open while a response is pending."""

@@ -202,6 +202,9 @@ class Acceptor:
                 return
             if tcp_options.is_closed_by_peer(accepted, tcp_options.HALF_CLOSE_WAIT_S):
                 accepted.close()  # its write would undo those that the client has made since
+                if listener.is_tls:  # like any other probe
+                    remote = format_remote_address(address)
+                    verification.log_rejected_connection(remote, ProbeError("EOF"), logging.DEBUG)
                 continue
             self._open_count += 1
             self._resume(self._connect(accepted, listener, address), listener)
