@@ -54,6 +54,7 @@ class Body:
         "is_delayed",
         "is_over",
         "left_bytes",
+        "received_bytes",
     )
 
     def __init__(
@@ -72,7 +73,7 @@ class Body:
         self._on_over: Callable[[], None] | None = None
         self._parts: list[bytes | memoryview] = []
         self._waiter: asyncio.Future[None] | None = None
-        self.buffered_bytes = 0
+        self.buffered_bytes = self.received_bytes = 0
         self.is_chunked = size == CHUNKED
         self.left_bytes = 0 if size == CHUNKED else size  # 0 if the size is unknown
         self.is_over = False
@@ -109,6 +110,7 @@ class Body:
         if data:
             self._parts.append(data)
             self.buffered_bytes += len(data)
+            self.received_bytes += len(data)
             if not self.is_chunked:
                 self.left_bytes -= len(data)
             if claim is not None and not claim.hold(claim.arrived_bytes + len(data)):

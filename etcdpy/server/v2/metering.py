@@ -1,7 +1,7 @@
 """Counts the requests of the v2 API for their clients, and applies the rate limits.
 
 A request is counted when its response is sent, because only then has its password been checked.
-Its size is that of its target and its body, without the headers.
+Its size is that of its target and of the body that has arrived, whatever length it declares.
 """
 
 from functools import partial
@@ -50,12 +50,13 @@ class Metering:
         if count >= account.due or size_bytes >= LARGE_BYTES:
             weight = self._usage.weigh(account, size_bytes)
             if weight:
+                body_bytes = exchange.body.received_bytes if exchange.body else len(exchange.data)
                 self._usage.add_sample(
                     account,
                     _find_prefix(exchange),
                     weight,
                     is_write=head.method not in _READS,
-                    bytes_in=len(head.target) + max(len(exchange.data), head.fields.body_size),
+                    bytes_in=len(head.target) + body_bytes,
                     bytes_out=bytes_out,
                     took_ns=took_ns,
                 )

@@ -23,6 +23,7 @@ from etcdpy.server.member.member import Member
 from tests.harness.http2 import Http2Client
 from tests.harness.ports import free_port
 from tests.harness.process import wait_until
+from tests.harness.raw_http import FORM_HEAD, ask, request
 from tests.harness.secure import Files
 from tests.http.backend import TreeBackend
 from tests.http.usage.metered import connect_v2
@@ -97,6 +98,14 @@ def test_the_gateway_and_a_lock_count_once_for_the_real_client(member: Running) 
     snapshot = member.snapshot()
     assert [(each.client, each.counts[:2]) for each in snapshot.clients] == [(ME, (2, 2))]
     assert {each.prefix for each in snapshot.prefixes} == {("v3", b"/a/"), ("v3", b"l/")}
+
+
+def test_a_declared_length_is_not_counted(member):
+    headers = FORM_HEAD + b"Content-Length: %d\r\n" % (2**63 - 1)
+    for target in (b"/v2/keys/a", b"/v2/members", b"/v3/kv/put"):
+        for method in (b"GET", b"PUT", b"POST"):
+            ask(urlsplit(member.url).port, request(method, target, headers))
+    assert 0 < member.counts()[ME].bytes_in < 1000
 
 
 def test_v2_requests_errors_and_watch_events_are_counted(member: Running) -> None:
@@ -220,7 +229,10 @@ def test_v2_and_the_gateway_over_http2_count_for_the_certificate(tmp_path: Path)
         with Http2Client(port, files.context()) as client:
             assert client.request("DELETE", "/v2/keys/a/b").status == 404
             assert client.request("POST", "/v3/kv/range", b'{"key":"YQ=="}').status == 200
-        counts = {client: each[:2] for client, each in member.counts().items()}
+            counts = {client: each[:2] for client, each in member.counts().items()}
+            declared = {"content-length": str(2**63 - 1)}
+            client.finish(client.open("GET", "/v2/keys/a", declared, is_last=False))
+        assert all(each.bytes_in < 1000 for each in member.counts().values())
     assert counts == {Client("certificate", b"client"): (2, 1)}
 
 
