@@ -11,7 +11,7 @@ from etcdpy.base.system.real_clock import monotonic
 from etcdpy.client.admin.member_calls import Member, list_members
 from etcdpy.client.runtime import Runtime
 from etcdpy.client.settings import Settings
-from etcdpy.exceptions import ClientClosedError, Error
+from etcdpy.exceptions import ClientClosedError
 from etcdpy.http.grpc.endpoints import Endpoint
 
 log = logging.getLogger("etcdpy.client")
@@ -61,7 +61,7 @@ class EndpointSync:
                     is_failing = False
                 except ClientClosedError:
                     return
-                except Error as error:
+                except Exception as error:
                     if not is_failing and not self._is_stopped:
                         log.warning("keeping the current endpoints: %s", error)
                     is_failing = True

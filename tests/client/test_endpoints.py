@@ -146,6 +146,17 @@ def test_the_background_sync_starts_with_the_first_call_and_ends_with_the_client
     )
 
 
+def test_the_background_sync_continues_after_an_unexpected_error(server, connect, monkeypatch):
+    def fail_once(*_):
+        monkeypatch.setattr("etcdpy.client.endpoint_sync.usable_urls", usable_urls)
+        raise MemoryError
+
+    monkeypatch.setattr("etcdpy.client.endpoint_sync.usable_urls", fail_once)
+    client = connect(server.client_url.removeprefix("http://"), auto_sync_interval=0.01)
+    client.get("a")
+    wait_until(lambda: client.endpoints == (server.client_url,), DEADLINE_S, "the sync")
+
+
 @pytest.mark.soak
 def test_a_client_outlives_the_only_member_that_it_was_given(kind, connect, tmp_path):
     with Cluster(kind, tmp_path, 3, "--strict-reconfig-check=false").start() as cluster:

@@ -71,10 +71,11 @@ class Past:
             began_ms = wall_ms - wall_ms % resolution.step_ms
             if began_ms == resolution.began_ms:
                 break
-            ended = resolution.current
-            if ended.duration_s:
-                resolution.steps.append(self._pack(resolution.began_ms, [ended]))
+            # The next step begins first, so that a step that cannot be packed fails only once.
+            ended, time_ms = resolution.current, resolution.began_ms
             resolution.current, resolution.began_ms = Interval(), began_ms
+            if ended.duration_s:
+                resolution.steps.append(self._pack(time_ms, [ended]))
         self._resolutions[0].current.add(interval)
 
     def select(self, since_ms: int, until_ms: int, step_s: int) -> list[Step]:

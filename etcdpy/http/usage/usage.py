@@ -280,13 +280,13 @@ class Usage:
         ended.duration_s = now_s - self._began_s
         self.current, self._began_s, self._snapshot = Interval(), now_s, None
         ended.complete()
-        self.past.add(ended, wall_ms)
         self._window.append(ended)
         self._requests_before, self._sampled = ended.requests - ended.limited, 0
         self._event_bytes_before, self._event_bytes = self._event_bytes, 0
         self._exact_left, self._deferred_bytes = _EXACT_PER_TICK, 0
         self.event_bytes_left = self._choose_event_gap()
         self._add_to_history(Second(wall_ms // 1000 * 1000, ended.duration_s, ended.totals))
+        self.past.add(ended, wall_ms)
 
     def _add_to_history(self, second: Second) -> None:
         history = self._history

@@ -131,10 +131,7 @@ class AutoCompactor:
         text = f"Starting auto-compaction at revision {revision} (retention: {policy.retention})"
         log.log(NOTICE, text, extra=self._fields("starting"))
         waiter = BackgroundWaiter(self._on_compacted, self._on_error)
-        try:
-            backend.propose(Command(COMPACT, CompactionRequest(revision)), waiter)
-        except EtcdError as error:
-            self._on_error(error)
+        waiter.propose(backend, Command(COMPACT, CompactionRequest(revision)))
 
     def _fields(self, done: str, **more: object) -> dict[str, object]:
         """Return the structured fields of a log line."""

@@ -99,10 +99,7 @@ class QuotaAlarm:
     def _propose(self) -> None:
         backend, self._is_proposed = self._backend, True
         waiter = BackgroundWaiter(self._on_raised, self._on_error)
-        try:
-            backend.propose(quota_alarm_command(backend, is_on=True), waiter)
-        except EtcdError as error:
-            self._on_error(error)
+        waiter.propose(backend, quota_alarm_command(backend, is_on=True))
 
     def _on_raised(self) -> None:
         """Record that the alarm has been applied."""
@@ -158,10 +155,7 @@ class _Disarmer:
     def _propose(self) -> None:
         self._is_proposed = True
         waiter = BackgroundWaiter(self._on_applied, self._on_error)
-        try:
-            self._backend.propose(quota_alarm_command(self._backend, is_on=False), waiter)
-        except EtcdError as error:
-            self._on_error(error)
+        waiter.propose(self._backend, quota_alarm_command(self._backend, is_on=False))
 
     def _on_applied(self) -> None:
         self._is_proposed, self._since_s = False, None

@@ -8,8 +8,10 @@ import asyncio
 from collections.abc import Callable
 from typing import Any
 
+from etcdpy.base.error_texts import RAFT_INTERNAL
 from etcdpy.base.errors import EtcdError
 from etcdpy.http.grpc.calls import Call
+from etcdpy.mvcc.command import Command
 from etcdpy.server.v3.backend import Backend
 from etcdpy.server.v3.errors import fail_call
 
@@ -83,6 +85,16 @@ class BackgroundWaiter:
         """Call `on_error`."""
         self._is_done = True
         self._on_error(error)
+
+    def propose(self, backend: Backend, command: Command) -> None:
+        """Propose a command. Any failure calls `on_error`, so that no job waits for it forever."""
+        try:
+            backend.propose(command, self)
+        except EtcdError as error:
+            self.set_exception(error)
+        except Exception as unexpected:
+            self.set_exception(EtcdError(RAFT_INTERNAL, repr(unexpected).encode()))
+            raise
 
 
 async def wait_for_read_index(backend: Backend) -> None:

@@ -232,3 +232,15 @@ def test_a_client_is_its_certificate_name_or_else_its_address(
     peer: object, names: tuple[str, ...], client: Client
 ) -> None:
     assert Usage().origin_of(peer, names).v3_client(b"unknown token") == client
+
+
+@pytest.mark.interpreted
+def test_a_step_that_cannot_be_stored_fails_only_one_tick():
+    usage = Usage()
+    usage.add_sent(address("a"), None, 2**64)
+    usage.tick(10_000)
+    with pytest.raises(OverflowError):
+        usage.tick(20_000)
+    for wall_ms in range(30_000, 700_000, 10_000):
+        usage.tick(wall_ms)
+    assert len(usage.snapshot(HISTORY_MAX).history) == 69

@@ -110,3 +110,14 @@ def test_one_compaction_runs_at_a_time_and_already_compacted_counts_as_success()
     assert backend.raft.commit == commit + 1
     caller.pass_time(9)
     assert backend.raft.commit == commit + 1
+
+
+def test_compaction_continues_after_an_unexpected_error():
+    backend, caller = writing(Retention(period_ns=10 * S))
+    caller.pass_time(9.5)
+    backend.rejection = MemoryError()
+    with pytest.raises(MemoryError):
+        caller.pass_time(1)
+    backend.rejection = None
+    caller.pass_time(2)
+    assert backend.kv_machine.store.compacted == 1
