@@ -28,12 +28,13 @@ from etcdpy.base.system.steady_clock import steady_ns
 from etcdpy.base.tasks import spawn
 from etcdpy.cluster.membership.clocks import WallClock
 from etcdpy.cluster.peers.client import UNREACHABLE_URLS
+from etcdpy.cluster.peers.dialer import MAY_DIAL_WEBSOCKET
 from etcdpy.exceptions import ConfigError, Error, ServerError
 from etcdpy.http.server import CONNECTIONS_MAX
 from etcdpy.server.bootstrap.bootstrap import InitialState
 from etcdpy.server.bootstrap.file_permissions import explaining_denied_access
 from etcdpy.server.embedded import forks
-from etcdpy.server.embedded.interference import REMEDY, find_interference
+from etcdpy.server.embedded.interference import REMEDY, find_interference, may_dial_websocket
 from etcdpy.server.embedded.member_loop import MemberLoop
 from etcdpy.server.embedded.readiness import Joining, finish_joining, hurry_election
 from etcdpy.server.member import member_startup as startup
@@ -135,6 +136,7 @@ class Instance(Host):
         self._executor: DaemonThreads  # of the current member
         self._context = Context()  # not the caller's, whose variables are none of the member's
         self._context.run(UNREACHABLE_URLS.set, plan.conditions.unreachable_urls)
+        self._context.run(MAY_DIAL_WEBSOCKET.set, may_dial_websocket)
         self._is_abrupt = False
         self._wants_handover = False
         self._interrupted: asyncio.Future[None] | None = None  # ends the current step

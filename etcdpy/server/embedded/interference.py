@@ -23,7 +23,7 @@ def find_interference(*, has_peers: bool) -> str:
     # pyfakefs replaces `os` in each module that imports it.
     if not isinstance(os, ModuleType):
         return "pyfakefs has replaced the file system"
-    if has_peers and _is_aiohttp_mocked():
+    if has_peers and _is_aiohttp_mocked("_request", "request", "get", "post"):
         return "aiohttp, with which it connects to its peers, is mocked"
     return ""
 
@@ -34,8 +34,13 @@ def check_host(*, has_peers: bool) -> None:
         raise ServerError(f"a member cannot run in this process, because {reason}; {REMEDY}")
 
 
-def _is_aiohttp_mocked() -> bool:
+def may_dial_websocket() -> bool:
+    """Return False while the host has replaced `ws_connect` for its own tests."""
+    return not _is_aiohttp_mocked("ws_connect")
+
+
+def _is_aiohttp_mocked(*names: str) -> bool:
     """Look only for `unittest.mock`, because tracing libraries wrap the same methods harmlessly."""
     session = getattr(sys.modules.get("aiohttp"), "ClientSession", None)
-    methods = (getattr(session, name, None) for name in ("_request", "request", "get", "post"))
+    methods = (getattr(session, name, None) for name in names)
     return any(hasattr(one, "assert_called") for one in (session, *methods))
