@@ -6,6 +6,7 @@ Otherwise it would later undo the writes that the client has meanwhile made at a
 import asyncio
 import socket
 import struct
+import time
 from contextlib import ExitStack
 from unittest.mock import Mock
 
@@ -137,10 +138,19 @@ def test_a_write_that_has_waited_in_the_kernels_queue_is_dropped():
         assert get_key(server.port)[0] == 404
 
 
-def send_and_reset(sock):
+def send_and_reset(sock, stopped_s=0.6):
     with sock:
         sock.sendall(put(PATH, b"value=1"))
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+    time.sleep(stopped_s)  # by the kernel's clock
+
+
+def test_a_running_member_applies_a_write_whose_client_closes_at_once(monkeypatch):
+    monkeypatch.setattr(tcp_options, "HALF_CLOSE_WAIT_S", 1000)
+    monkeypatch.setattr(tcp_options, "RESET_WAIT_S", 1000)
+    with ServerThread() as server:
+        server.call(lambda: send_and_reset(connect(server.port), 0))
+        wait_until(lambda: get_key(server.port)[0] == 200, DEADLINE_S, "the write")
 
 
 def test_a_stopped_member_drops_a_write_whose_new_connection_was_reset():

@@ -18,6 +18,8 @@ KEEPALIVE_S = 30
 #: A client that has closed its side of the connection, as `nc -N` does, may still be reading. If
 #: the server has not begun its request after this time, the client is taken to have left.
 HALF_CLOSE_WAIT_S = 5
+#: The same for a reset, which a client also causes if it sends a request and closes at once.
+RESET_WAIT_S = 0.5
 
 
 def _find_keepalive_options() -> tuple[int, ...]:
@@ -62,7 +64,7 @@ def count_unacknowledged(connection: socket.socket) -> int:
 
 
 def is_closed_by_peer(connection: socket.socket | None, silent_s: float = 0) -> bool:
-    """Return whether the peer sent a reset, or closed its side and sent no data for `silent_s`.
+    """Return whether the peer has closed or reset its side, and sent no data for `silent_s`.
 
     This also works while there is unread data. It is always false except for TCP on Linux.
     """
@@ -75,5 +77,5 @@ def is_closed_by_peer(connection: socket.socket | None, silent_s: float = 0) -> 
     except OSError:
         return False
     state, silent_ms = _STATE_AND_SILENCE_MS.unpack(info)
-    is_half_closed = state == _LINUX_CLOSE_WAIT and silent_ms >= silent_s * 1000
-    return bool(is_half_closed or state == _LINUX_CLOSE)
+    wait_s = min(silent_s, RESET_WAIT_S) if state == _LINUX_CLOSE else silent_s
+    return bool(state in (_LINUX_CLOSE, _LINUX_CLOSE_WAIT) and silent_ms >= wait_s * 1000)

@@ -36,8 +36,6 @@ LINGER_S = 0.5
 _READ_AHEAD_BYTES_MAX = 64 * 1024
 #: A body up to this size that arrives with its head is passed as bytes, without a `Body`.
 _SHORT_BYTES_MAX = 64 * 1024
-#: After this time without input, a request may have waited in the kernel for a stopped process.
-_QUIET_S = 0.5
 
 
 class Connection(Channel):
@@ -217,7 +215,7 @@ class Connection(Channel):
                 return
         budget = server.read_budget
         before_s, self._received_s = self._received_s, budget.clock()
-        if self._received_s - before_s > _QUIET_S and self._has_client_left():
+        if self._received_s - before_s > tcp_options.RESET_WAIT_S and self._is_abandoned(data):
             self.abort()  # its write would undo those that the client has made since
         if not self._is_closing:
             self._receiver.feed(data)
@@ -227,11 +225,11 @@ class Connection(Channel):
                 self._wait_for_turn()
                 self._update_reading()
 
-    def _has_client_left(self) -> bool:
+    def _is_abandoned(self, data: bytes) -> bool:
         if self.transport is None or self._exchange is not None or not self._receiver.is_idle:
             return False  # a client that has half-closed may still be reading earlier responses
-        sock = self.transport.get_extra_info("socket")
-        return tcp_options.is_closed_by_peer(sock, tcp_options.HALF_CLOSE_WAIT_S)
+        sock, wait_s = self.transport.get_extra_info("socket"), tcp_options.HALF_CLOSE_WAIT_S
+        return not data.startswith(b"GET ") and tcp_options.is_closed_by_peer(sock, wait_s)
 
     def eof_received(self) -> bool:
         """Keep the sending side open while a response is pending."""
@@ -403,6 +401,7 @@ class Connection(Channel):
             if is_much:
                 self.transport.pause_reading()
             else:
+                self._received_s = self.server.read_budget.clock()  # the silence was our own
                 self.transport.resume_reading()
 
     # Timeouts and closing
