@@ -1,10 +1,8 @@
 """`etcdpy init`: checks the arguments, writes the cluster's folder, and prints the next steps."""
 
-import fcntl
 import os
 import re
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
 from pathlib import Path
 from shlex import quote
 from typing import Any, Final
@@ -18,9 +16,9 @@ from etcdpy.cli.common.flags import Flag
 from etcdpy.cli.init import shared_settings, variables
 from etcdpy.cli.init.addresses import CLIENT_PORT, is_loopback, parse_addresses, url_of
 from etcdpy.cli.init.cluster_folder import Changes, write_cluster
-from etcdpy.cli.init.files import explaining_os_errors
+from etcdpy.cli.init.files import explaining_os_errors, locking
 from etcdpy.cli.init.plan import Plan, load_plan
-from etcdpy.cli.init.templates import MEMBER, PROGRAMS, find_backup_directory
+from etcdpy.cli.init.templates import HIDDEN_PLACE, MEMBER, PROGRAMS, find_backup_directory
 from etcdpy.server.backup.opening import parse_backup_url
 from etcdpy.server.settings.backup_url import find_doubt
 
@@ -30,8 +28,7 @@ _CLIENT_NAME: Final = re.compile(r"(?i)(?!.*-key$)[a-z0-9][a-z0-9._@-]{,63}", re
 _FILE_NAME: Final = re.compile(
     r"token|root-password|backup\.key|root\.(curl|sh)|cluster\.(json|env)|.*\.(pem|tmp)"
 )
-#: The unit's sandbox hides or replaces these directories, and the last one holds the data itself.
-_NO_BACKUP_PLACE: Final = re.compile(r"/(home|root|run/user|tmp|var/tmp|var/lib/etcdpy)(/|$)")
+_NO_BACKUP_PLACE: Final = re.compile(rf"{HIDDEN_PLACE.pattern}|/var/lib/etcdpy(/|$)")
 _DAYS_MAX: Final = 36_500
 
 
@@ -42,7 +39,7 @@ def _run(invocation: Invocation) -> int:
     with explaining_os_errors():
         _change_plan(load_plan(folder), added, values)  # a mistake must leave no folder behind
         folder.mkdir(0o700, exist_ok=True)
-        with _locking(folder):
+        with locking(folder):  # or two runs could create different secrets
             old = load_plan(folder)
             plan = _change_plan(old, added, values)
             shared = shared_settings.prepare(folder, plan, old, _list_variables(plan, values))
@@ -129,17 +126,6 @@ def _check_backup_url(url: str, *, is_trial: bool) -> str:
             " hides, such as /home or /tmp"
         )
     return result
-
-
-@contextmanager
-def _locking(folder: Path) -> Iterator[None]:
-    """Keep two runs from creating different secrets."""
-    handle = os.open(folder, os.O_RDONLY)
-    try:
-        fcntl.flock(handle, fcntl.LOCK_EX)
-        yield
-    finally:
-        os.close(handle)
 
 
 def _describe(folder: Path, plan: Plan, changes: Changes, *, is_new: bool) -> str:

@@ -1,5 +1,6 @@
 """Writes the files of a cluster, and keeps what an operator has changed in them."""
 
+import fcntl
 import itertools
 import os
 from collections.abc import Iterator
@@ -29,6 +30,17 @@ def explaining_os_errors() -> Iterator[None]:
     except OSError as error:
         place = f"{error.filename}: " if error.filename else ""
         raise FatalError(f"{place}{reason_of(error)}; correct that, and try again") from None
+
+
+@contextmanager
+def locking(folder: Path) -> Iterator[None]:
+    """Wait until no other run works on a folder. Raises: OSError."""
+    handle = os.open(folder, os.O_RDONLY)
+    try:
+        fcntl.flock(handle, fcntl.LOCK_EX)
+        yield
+    finally:
+        os.close(handle)
 
 
 def write_file(path: Path, data: bytes, mode: int = PRIVATE, owner: int = -1) -> None:

@@ -23,7 +23,6 @@ from etcdpy.cli.init.authority import list_served_hosts, read_certificates
 from etcdpy.cli.init.files import read_text
 from etcdpy.cli.init.service import CREDENTIALS, DATA, SETTINGS
 from etcdpy.cli.init.shared_settings import ACCESS, FLAGS, SHARED, validate
-from etcdpy.cli.init.templates import PROGRAMS
 from etcdpy.server.credentials.secret_files import read_root_password
 
 _PEER_URL: Final = "ETCD_INITIAL_ADVERTISE_PEER_URLS"
@@ -37,9 +36,6 @@ def check(folder: Path, settings: Mapping[str, str], *, has_data: bool) -> None:
 
     Raises: ConfigError, OSError.
     """
-    if not Path(PROGRAMS, "etcdpy").exists():
-        page = f"{MANUAL}/start/production-cluster.md"
-        raise ConfigError(f"the service runs {PROGRAMS}/etcdpy, which is missing; see {page}")
     for name in _REQUIRED:
         if not (folder / name).is_file():
             raise ConfigError(f"{folder / name} is missing; copy the machine's whole folder again")
@@ -66,16 +62,21 @@ def check_settings(
     if new != old:
         place = f"{folder / SETTINGS.name} or {SETTINGS}"
         yield from validate(new, place, [new if is_held else old])
+    yield from list_unfinished(folder, old, new)
+    if names := ", ".join(name for name in ACCESS if old.get(name) and not new.get(name)):
+        yield f"the settings no longer have {names}. That changes who may connect."
+    if names := ", ".join(_list_lost_names(folder)):
+        yield f"the new certificate lacks {names}. If clients use that, add --name."
+
+
+def list_unfinished(folder: Path, old: Mapping[str, str], new: Mapping[str, str]) -> Iterator[str]:
+    """Yield what an operator must still do before the member starts with the new settings."""
     for name, path in list_other_files(folder, new).items():
         if not os.path.exists(path):  # a later step, or the unit itself, may provide it
             yield f"{path} is missing, and the member needs it to start, as {name}."
-    if names := ", ".join(name for name in ACCESS if old.get(name) and not new.get(name)):
-        yield f"the settings no longer have {names}. That changes who may connect."
     source, target = (Path(one.get("ETCD_DATA_DIR") or DATA) for one in (old, new))
     if (source / "member").exists() and not (target / "member").exists():
         yield f"the data is in {source}. Unless you move it to {target}, the member starts empty."
-    if names := ", ".join(_list_lost_names(folder)):
-        yield f"the new certificate lacks {names}. If clients use that, add --name."
 
 
 def list_other_files(folder: Path, settings: Mapping[str, str]) -> dict[str, str]:

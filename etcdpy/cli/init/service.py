@@ -4,6 +4,7 @@ import os
 import shutil
 import subprocess
 import time
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
@@ -44,9 +45,14 @@ ExecStartPre=+/bin/sh -c 'test ! -e {PREPARED} || \\
 #: How long to wait for the first sign of life of a member.
 START_TIMEOUT_S: Final = 30.0
 #: A member that has crashed before must run this long, since it reports a status before it fails.
-_PROBATION_S: Final = 5.0
-_POLL_S: Final = 0.5
-_PROPERTIES: Final = "ActiveState,Result,StatusText,NRestarts,InvocationID,UnitFileState"
+PROBATION_S: Final = 5.0
+POLL_S: Final = 0.5
+#: systemd kills a member that has not stopped after 90 s.
+_STOP_TIMEOUT_S: Final = 120.0
+_PROPERTIES: Final = (
+    "ActiveState,Result,StatusText,NRestarts,InvocationID,UnitFileState,MainPID,Environment,"
+    "DropInPaths,ExecMainStartTimestampMonotonic"
+)
 
 
 def require_systemd(problem: str) -> None:
@@ -66,6 +72,31 @@ def is_stopped(state: dict[str, str]) -> bool:
     return state["ActiveState"] in ("inactive", "failed")
 
 
+def wait_while_stopping(replaced: str | None = None) -> dict[str, str]:
+    """Return the state once no process is stopping, or has the `replaced` ID. Raises: FatalError."""
+    for _ in range(int(_STOP_TIMEOUT_S / POLL_S)):
+        state = read_state()
+        if state["ActiveState"] != "deactivating" and state["InvocationID"] != replaced:
+            return state
+        time.sleep(POLL_S)
+    raise FatalError("systemd has not finished stopping the member; see: systemctl status etcdpy")
+
+
+def restart(state: dict[str, str]) -> None:
+    """Replace the process. As one job of systemd, that survives our end. Raises: FatalError."""
+    systemctl("reset-failed", "etcdpy")
+    systemctl("restart", "--no-block", "etcdpy")
+    wait_while_stopping(state["InvocationID"])
+
+
+def read_last_message(state: dict[str, str]) -> str:
+    """Return why the process has exited, or where to look."""
+    match, text = f"_SYSTEMD_INVOCATION_ID={state['InvocationID']}", ""
+    with suppress(FatalError, OSError):
+        text = call("journalctl", "--quiet", "--lines=1", "--output=cat", match).strip()
+    return text or "see journalctl -u etcdpy"
+
+
 def wait_for_life(excused: str | None = None) -> None:
     """Wait until a starting member reports a status. It cannot be ready before its peers run.
 
@@ -73,16 +104,16 @@ def wait_for_life(excused: str | None = None) -> None:
     Raises: FatalError if the member fails, or shows no sign of life.
     """
     alive_s = 0.0
-    for _ in range(int(START_TIMEOUT_S / _POLL_S)):
-        time.sleep(_POLL_S)
+    for _ in range(int(START_TIMEOUT_S / POLL_S)):
+        time.sleep(POLL_S)
         state = read_state()
         if state["Result"] != "success" and state["NRestarts"] != excused:
             raise FatalError("the member has failed; see why with: journalctl -u etcdpy -p err")
         if is_stopped(state) and state["Result"] != "success":
             break
         is_alive = state["Result"] == "success" and state["StatusText"]
-        alive_s = alive_s + _POLL_S if is_alive else 0.0
-        if is_alive and (state["NRestarts"] in ("", "0") or alive_s >= _PROBATION_S):
+        alive_s = alive_s + POLL_S if is_alive else 0.0
+        if is_alive and (state["NRestarts"] in ("", "0") or alive_s >= PROBATION_S):
             return
     raise FatalError("the member has not started yet; see why with: systemctl status etcdpy")
 

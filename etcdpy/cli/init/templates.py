@@ -18,6 +18,8 @@ PROGRAMS: Final = "/opt/etcdpy/bin"
 SECRETS: Final = "/etc/etcdpy"
 TOKEN: Final = "/etc/etcdpy.token"
 STATE: Final = "/var/lib/etcdpy"
+#: The unit's sandbox hides or replaces these directories.
+HIDDEN_PLACE: Final = re.compile(r"/(home|root|run/user|tmp|var/tmp)(/|$)")
 
 #: The common name of the members' certificates. Only that name is accepted on the peer port.
 MEMBER: Final = "member"

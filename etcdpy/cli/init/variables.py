@@ -1,5 +1,6 @@
 """Files of `NAME=VALUE` lines, which mean the same to systemd and to a shell."""
 
+import os
 import re
 from collections.abc import Mapping
 from typing import Final
@@ -34,6 +35,11 @@ def assign(text: str, values: Mapping[str, str | None]) -> str:
 def parse(text: str) -> dict[str, str]:
     """Return the variables of a file. The last line with a name counts."""
     return {name: _unquote(value) for name, value in _LINE.findall(text)}
+
+
+def parse_environment(data: bytes) -> dict[str, str]:
+    """Return the variables of a process, each of which ends with a null byte."""
+    return dict(one.partition("=")[::2] for one in os.fsdecode(data).split("\0"))
 
 
 def _unquote(value: str) -> str:

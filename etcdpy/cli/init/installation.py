@@ -1,0 +1,270 @@
+"""`Installation`: checks a machine's folder, and writes it to this machine."""
+
+import grp
+import os
+import pwd
+import shutil
+import subprocess
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Any, Final
+
+from etcdpy.base.errors import ConfigError
+from etcdpy.base.progress import printable
+from etcdpy.cli.init import cron, install_checks, running, service, variables
+from etcdpy.cli.init.files import (
+    GENERATED,
+    PRIVATE,
+    PUBLIC,
+    keep_previous,
+    preview_file,
+    read_text,
+    update_file,
+    write_file,
+)
+from etcdpy.cli.init.machine_folder import read_settings
+from etcdpy.cli.init.service import CREDENTIALS, DATA, PREPARED, PROFILE, SETTINGS, UNIT
+from etcdpy.cli.init.shared_settings import SHARED
+from etcdpy.cli.init.templates import SECRETS, STATE, find_backup_directory
+from etcdpy.store.directory.datadir import lock_directory
+from etcdpy.store.disk.files import OsFiles
+
+#: The same on all machines, because the members share the backup's files.
+USER_ID: Final = 2379
+#: What worked before a restart, until that has succeeded.
+BEFORE: Final = Path(SECRETS, GENERATED, "before")
+
+_USER: Final = "etcdpy"
+_ADMIN_FILES: Final = ("root-key.pem", "root.pem")
+#: Exists until the first installation has started the member, so that the next run can finish it.
+_UNSTARTED: Final = Path(SECRETS, GENERATED, "unstarted")
+_NO_CHANGE: Final = (
+    f"No file has changed. If you have edited {SHARED}, run etcdpy init, and copy the folder again."
+)
+
+
+class Installation:
+    """Creating it changes nothing. It and its methods raise ConfigError, FatalError and OSError."""
+
+    def __init__(self, folder: Path, flags: Mapping[str, Any], stack: ExitStack) -> None:
+        self.folder, self.settings, self._data = folder, read_settings(folder), flags["data"]
+        install_checks.check(folder, self.settings, has_data=self._data is not None)
+        self._backup = find_backup_directory(self.settings.get("ETCD_BACKUP_URL", ""))
+        # A new, local directory would look like a backup, but not be shared.
+        if self._backup.startswith("/") and not os.path.isdir(self._backup):
+            raise ConfigError(
+                f"the backup's directory {self._backup} is missing; mount it on every machine"
+            )
+        self._data_lock = stack.enter_context(ExitStack())
+        if self._data is not None:
+            _lock_data(Path(self._data), self._data_lock)
+        self.state = state = service.wait_while_stopping()
+        is_running = bool(state["InvocationID"]) and not service.is_stopped(state)
+        self._is_first = (not SETTINGS.exists() or _UNSTARTED.exists()) and not is_running
+        # At a boot, it would take the ports of the etcd that it is to replace.
+        self._is_held = flags["no-start"] or (
+            not self._is_first and state["UnitFileState"] == "disabled"
+        )
+        self.must_start = self._is_first and not self._is_held
+        texts, (old_unit, new_unit) = _preview(folder, SETTINGS), _preview(folder, UNIT)
+        self.old, self.new = map(variables.parse, texts)
+        #: The variables in which the machine keeps an edit of its own.
+        self.edits = variables.compare(texts[1], read_text(folder / SETTINGS.name))
+        is_affected = running.is_affected(state, variables.compare(*texts))
+        self.needs_restart = is_affected or old_unit != new_unit
+        for warning in install_checks.check_settings(
+            folder, self.old, self.new, is_held=self._is_held
+        ):
+            print(printable(f"Warning: {warning}"))
+
+    @property
+    def has_data(self) -> bool:
+        """Whether the member would start with data."""
+        return Path(self.new.get("ETCD_DATA_DIR") or DATA, "member").exists()
+
+    def list_changes(self) -> list[Path]:
+        """Return the files that `write` would change."""
+        paths = [one for one in (UNIT, PROFILE, SETTINGS) if len({*_preview(self.folder, one)}) > 1]
+        for source, path in self._list_credentials():
+            if not path.exists() or path.read_bytes() != source.read_bytes():
+                paths.append(path)
+        return paths + [cron.PATH] * cron.would_change(self.folder)
+
+    def read_login(self) -> dict[str, str]:
+        """Return root's variables for etcdctl. Other members may need the new credentials already."""
+        script = _preview(self.folder, PROFILE)[1]
+        for source, path in self._list_credentials():
+            script = script.replace(str(path), f"./{source.name}")
+        command = ["sh", "-c", f"{script}\nenv -0"]
+        done = subprocess.run(command, cwd=self.folder, env={}, capture_output=True, check=False)
+        found = variables.parse_environment(done.stdout)
+        files = found.keys() & ("ETCDCTL_CACERT", "ETCDCTL_CERT", "ETCDCTL_KEY")
+        return found | {name: str(self.folder / found[name]) for name in files}
+
+    def write(self) -> bool:
+        """Write the files and register the service. Return whether there was anything to report."""
+        folder, state, user = self.folder, self.state, _find_or_add_user()
+        _warn_of_unreadable(install_checks.list_other_files(folder, self.new).values(), user)
+        _prepare_backup(self._backup, user)
+        if self._data is not None:
+            _bring_data(Path(self._data), user)
+        self._data_lock.close()
+        notes = [*_install_credentials(folder, user)]
+        # Before the settings, because after an interruption those look as if nothing were due.
+        if self.must_start:
+            write_file(_UNSTARTED, b"")
+        elif not self._is_first and self.needs_restart:
+            write_file(running.OUTDATED, state["InvocationID"].encode())
+        notes += [*_install_settings(folder), *cron.install(folder), *self._explain_edits()]
+        print(*map(printable, notes or [_NO_CHANGE]), sep="\n")
+        print(f"Installed {folder}. The settings are in {SETTINGS}.", flush=True)
+        # A member that has data cannot found an empty cluster, so it stays enabled.
+        is_enabled = state["UnitFileState"] == "enabled"
+        is_in_use = not service.is_stopped(state) or (self.has_data and is_enabled)
+        _register(is_prepared=self._is_held and (self._is_first or not is_in_use))
+        return bool(notes)
+
+    def start_if_new(self) -> None:
+        """Finish a first installation."""
+        if self.must_start:
+            service.systemctl("start", "--no-block", "etcdpy")
+        _UNSTARTED.unlink(missing_ok=True)
+
+    def _list_credentials(self) -> list[tuple[Path, Path]]:
+        pairs = ((self.folder / name, path) for name, path in CREDENTIALS.items())
+        return [(source, path) for source, path in pairs if source.exists()]
+
+    def _explain_edits(self) -> Iterator[str]:
+        if self.edits:
+            yield (
+                f"A new or rebuilt machine would differ in {', '.join(self.edits)}. To give it the"
+                f" same, add these to {SHARED} in the cluster's folder."
+            )
+        for name in filter(self.settings.get, self.edits):
+            own, wanted = (
+                variables.render_for_display(name, one.get(name, ""))
+                for one in (self.new, self.settings)
+            )
+            yield f"{own} in {SETTINGS} overrides the folder. To end that, write there: {wanted}"
+
+
+def _lock_data(source: Path, stack: ExitStack) -> None:
+    if not (source / "member").is_dir():
+        raise ConfigError(f"--data {source} is not a member's data directory")
+    files = OsFiles()
+    stack.callback(files.close, lock_directory(files, str(source)))
+    if DATA.exists() and not source.samefile(DATA):
+        raise ConfigError(f"{DATA} exists already; stop the member, and move it away first")
+
+
+def _find_or_add_user() -> pwd.struct_passwd:
+    try:
+        return pwd.getpwnam(_USER)
+    except KeyError:
+        service.call("useradd", "-U", "-M", "-u", str(USER_ID), "-s", "/usr/sbin/nologin", _USER)
+        return pwd.getpwnam(_USER)
+
+
+def _warn_of_unreadable(paths: Iterable[str], user: pwd.struct_passwd) -> None:
+    """This is no error, because an edited unit may give the member further groups."""
+    groups = [group.gr_gid for group in grp.getgrall() if _USER in group.gr_mem]
+    for path in filter(os.path.exists, paths):
+        command = ["test", "-r", path]
+        if subprocess.call(command, user=user.pw_uid, group=user.pw_gid, extra_groups=groups):
+            print(
+                printable(f"Warning: the user {_USER} cannot read {path}, and needs it to start.")
+            )
+
+
+def _prepare_backup(url: str, user: pwd.struct_passwd) -> None:
+    if not url.startswith("/"):
+        return
+    if os.stat(url).st_dev == os.stat(Path(STATE).parent).st_dev:
+        print(f"Warning: {url} is on the disk of the data. Mount the backup's share there.")
+    owner = os.stat(url).st_uid
+    if owner not in (0, user.pw_uid):
+        print(f"Warning: {url} belongs to user ID {owner}, but {_USER} has {user.pw_uid}.")
+    elif owner == 0:
+        try:
+            # The owner of a directory such as /var/backups could replace all files in it.
+            if any(name != "lost+found" and name[0] != "." for name in os.listdir(url)):
+                print(
+                    f"Warning: {url} holds other files, so it still belongs to root; give it to"
+                    f" {_USER} with chown, or use an empty directory."
+                )
+            else:
+                os.chown(url, user.pw_uid, user.pw_gid)
+        except OSError:
+            print(f"Warning: give {url} to user ID {user.pw_uid} on its file server.")
+
+
+def _bring_data(source: Path, user: pwd.struct_passwd) -> None:
+    """Make a copy of a stopped member's directory the data of this one."""
+    if not DATA.exists():
+        copy = DATA.with_name("data.tmp")
+        shutil.rmtree(copy, ignore_errors=True)
+        Path(STATE).mkdir(0o700, exist_ok=True)
+        shutil.copytree(source, copy)
+        os.sync()
+        copy.rename(DATA)
+    DATA.chmod(0o700)
+    service.call("chown", "-R", f"{user.pw_uid}:{user.pw_gid}", STATE)
+
+
+def _install_credentials(folder: Path, user: pwd.struct_passwd) -> Iterator[str]:
+    """Yield a line for each file that changes."""
+    secrets = Path(SECRETS)
+    secrets.mkdir(exist_ok=True)
+    secrets.chmod(0o755)
+    (secrets / GENERATED).mkdir(0o700, exist_ok=True)
+    known = read_text(service.FOLDERS).splitlines() if service.FOLDERS.exists() else []
+    folders = "\n".join(dict.fromkeys([*known, str(folder.resolve())]))
+    write_file(service.FOLDERS, os.fsencode(f"{folders}\n"))
+    for name, path in CREDENTIALS.items():
+        if not (folder / name).exists():
+            continue
+        new, old = (folder / name).read_bytes(), path.read_bytes() if path.exists() else None
+        if old is None:
+            yield f"Wrote {path}."
+        elif old != new:
+            yield f"Replaced {path}. The old one is in {keep_previous(secrets, name, old)}."
+        owner = 0 if name in (*_ADMIN_FILES, "ca.pem") else user.pw_uid
+        write_file(path, new, PUBLIC if name == "ca.pem" else 0o400, owner)
+
+
+def _install_settings(folder: Path) -> Iterator[str]:
+    """Yield a line for each file that changes, and for each edit of an operator that stays."""
+    PROFILE.parent.mkdir(exist_ok=True)
+    if not SETTINGS.exists():
+        PROFILE.unlink(missing_ok=True)  # it would log in to a former member's cluster
+    for path, mode in ((UNIT, PUBLIC), (PROFILE, PUBLIC), (SETTINGS, PRIVATE)):
+        old, new = _preview(folder, path)
+        lines = []
+        if not path.exists():
+            lines.append(f"Wrote {path}.")
+        elif path == SETTINGS and (names := variables.compare(old, new)):
+            kept = keep_previous(Path(SECRETS), path.name, old.encode(errors="surrogateescape"))
+            lines.append(f"Changed {', '.join(names)} in {path}. The old one is in {kept}.")
+            if "ETCD_BACKUP_URL" in {*names} - variables.parse(new).keys():
+                lines.append(
+                    "Warning: the backup is now turned off. To keep it, give init --backup-url."
+                )
+        elif old != new:
+            lines.append(f"Changed {path}.")
+        yield from update_file(path, read_text(folder / path.name), Path(SECRETS), mode) + lines
+
+
+def _preview(folder: Path, path: Path) -> tuple[str, str]:
+    """Return the text of an installed file, and the text that it is going to have."""
+    new, _ = preview_file(path, read_text(folder / path.name), Path(SECRETS))
+    return read_text(path) if path.exists() else "", new
+
+
+def _register(*, is_prepared: bool) -> None:
+    if is_prepared:
+        service.DROP_IN.parent.mkdir(exist_ok=True)
+        write_file(service.DROP_IN, service.DROP_IN_TEXT.encode(), PUBLIC)
+        write_file(PREPARED, b"")
+    service.systemctl("daemon-reload")
+    service.systemctl("disable" if is_prepared else "enable", "--quiet", "etcdpy")

@@ -1,0 +1,139 @@
+"""Asks the cluster whether a member may stop, with only the requests that 0.7.0 serves too.
+
+A v3 lease with a fixed ID excludes other runs. It has no key, and cannot be granted twice. It is
+never renewed: once the member has stopped, the next run sees for itself that it is missing.
+"""
+
+import time
+from collections.abc import Mapping
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, suppress
+from typing import Final
+from urllib.parse import urlsplit
+
+from etcdpy.base.condition import State
+from etcdpy.base.errors import FatalError
+from etcdpy.base.progress import printable
+from etcdpy.cli.common import http1
+from etcdpy.cli.etcdctl.client.connection import Client, SecurityConfig
+from etcdpy.cli.etcdctl.commands.top.source import Document, ReportSource
+from etcdpy.cli.etcdctl.errors import CallError, CtlError
+from etcdpy.cli.init.addresses import CLIENT_PORT, url_of
+from etcdpy.cli.init.restart_rules import Peer, find_obstacle
+from etcdpy.client.core.options import ChannelOptions
+from etcdpy.http.grpc.endpoints import Endpoint
+from etcdpy.pb.messages import lease
+
+LEASE_ID: Final = int.from_bytes(b"restart")
+LEASE_TTL_S: Final = 45
+#: A permission ends well before its lease, because a leader serves until it has handed over.
+VALID_S: Final = 30.0
+#: How long to wait for the other members, and for another run. An election extends its lease.
+PATIENCE_S: Final = 20.0
+QUEUE_S: Final = 150.0
+#: More than a member's default request timeout, after which it says why it has no quorum.
+_REQUEST_TIMEOUT_S: Final = 10.0
+_NOT_READY: Final = "is not ready"
+_TAKEN: Final = f"another restart is under way, or was interrupted within {LEASE_TTL_S} s"
+
+
+class Permission:
+    """One member's permission to stop. `login` has etcdctl's variables."""
+
+    def __init__(self, settings: Mapping[str, str], login: Mapping[str, str]) -> None:
+        self._name, self._login = settings.get("ETCD_NAME", ""), login
+        self._own = settings.get("ETCD_ADVERTISE_CLIENT_URLS", "").split(",")[0]
+        hosts = (urlsplit(url).hostname for url in settings.get("ETCD_JOIN", "").split(","))
+        others = [url_of(host, CLIENT_PORT) for host in hosts if host]
+        self._urls = [*(url for url in others if url != self._own), self._own]
+        self._voter_url = ""  # of the voter that was asked last
+        self._valid_until_s: float | None = None  # while we hold the lease
+
+    @property
+    def has_expired(self) -> bool:
+        """Whether another run may have a permission by now."""
+        return self._valid_until_s is not None and time.monotonic() > self._valid_until_s
+
+    def acquire(self, *, is_dry_run: bool) -> None:
+        """Wait until the member may stop. Raises: FatalError."""
+        began_s, shown = time.monotonic(), ""
+        while obstacle := self._attempt(is_dry_run=is_dry_run):
+            self.release()
+            limit_s = QUEUE_S if obstacle == _TAKEN else PATIENCE_S
+            if is_dry_run or time.monotonic() - began_s > limit_s:
+                raise FatalError(
+                    f"the member may not stop: {obstacle}. Nothing was changed. Repair the other"
+                    " members first, or add --allow-downtime if the cluster may stop serving"
+                )
+            if obstacle != shown:
+                print(printable(f"Waiting, because {(shown := obstacle)}."), flush=True)
+            time.sleep(2)
+
+    def release(self) -> None:
+        """Let the next run continue. If this fails, the lease expires."""
+        if self._valid_until_s is not None and not self.has_expired:
+            with suppress(CtlError), closing(self._connect()) as client:
+                request = lease.LeaseRevokeRequest(ID=LEASE_ID)
+                client.call("Lease/LeaseRevoke", request, lease.LeaseRevokeResponse)
+        self._valid_until_s = None
+
+    def probe(self, url: str, path: str = "/readyz/linearizable_read") -> str:
+        """Return "" if the member at a client URL has caught up and responds, or else why not."""
+        limits = http1.Limits(deadline_s=time.monotonic() + _REQUEST_TIMEOUT_S)
+        try:
+            server = http1.Server.of(Endpoint.parse(url, has_tls=True), self._security().tls)
+            response = http1.send_request(server, http1.HttpRequest("GET", path), limits)
+        except (http1.HttpError, CtlError, OSError, ValueError) as error:
+            return f"does not respond at {url}: {error}"
+        text = " ".join(response.body.decode(errors="replace").split())
+        verb = _NOT_READY if "linearizable_read failed" in text else "rejects requests"
+        return "" if response.status == 200 else f"{verb} at {url}: {text}"
+
+    def _attempt(self, *, is_dry_run: bool) -> str:
+        """Return the obstacle, or ""."""
+        for self._voter_url in self._urls:
+            if not (fault := self.probe(self._voter_url, "/readyz?exclude=data_corruption")):
+                break
+        else:  # only the member's own word, given twice, proves that there is no service to lose
+            is_down = fault.startswith(_NOT_READY) and self.probe(self._own).startswith(_NOT_READY)
+            return "" if is_down else f"no voter serves, and this member {fault}"
+        try:
+            with closing(self._connect()) as client, ThreadPoolExecutor() as pool:
+                # The lease comes first, or another run could stop a member that we have counted.
+                if not is_dry_run and not self._lock(client):
+                    return _TAKEN
+                user, password = self._security()[2:4]
+                rows = ReportSource(client, (user, password), is_v2_required=False).fetch(1, "")
+                return find_obstacle(self._name, [*pool.map(self._examine, rows["members"])])
+        except CtlError as error:
+            return f"{self._voter_url} cannot grant that: {error}"
+
+    def _lock(self, client: Client) -> bool:
+        until_s = time.monotonic() + VALID_S
+        request = lease.LeaseGrantRequest(ID=LEASE_ID, TTL=LEASE_TTL_S)
+        try:
+            client.call("Lease/LeaseGrant", request, lease.LeaseGrantResponse)
+        except CallError as error:
+            if "lease already exists" in str(error):
+                return False
+            raise
+        self._valid_until_s = until_s
+        return True
+
+    def _examine(self, row: Document) -> Peer:
+        if row["state"] != "voting" or row["condition"] not in ("", State.BACKUP_FAILING):
+            fault = f"is {row['condition'] or row['state']}"
+        else:
+            fault = self.probe("".join(row["client_urls"][:1]))
+        return Peer(row["name"], not row["is_learner"], fault)
+
+    def _security(self) -> SecurityConfig:
+        """Each connection needs its own TLS context, because that holds the HTTP version."""
+        names = ("cert", "key", "cacert", "user", "password")
+        values = {name: self._login.get(f"ETCDCTL_{name.upper()}", "") for name in names}
+        return SecurityConfig.of(**values, is_cleartext=True, skips_verification=False)
+
+    def _connect(self) -> Client:
+        client = Client([self._voter_url], self._security(), _REQUEST_TIMEOUT_S, ChannelOptions())
+        client.is_quiet = True
+        return client

@@ -1,0 +1,128 @@
+"""`etcdpy install --restart`: decide, ask the cluster, write, switch, restart and wait."""
+
+import shlex
+import shutil
+import time
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any, Final
+
+from etcdpy.base.errors import FatalError
+from etcdpy.base.progress import printable
+from etcdpy.cli.init import builds, install_checks, running, service
+from etcdpy.cli.init.files import read_text, write_file
+from etcdpy.cli.init.installation import BEFORE, Installation
+from etcdpy.cli.init.permission import Permission
+from etcdpy.cli.init.restart_rules import Action, Facts, decide
+from etcdpy.cli.init.service import SETTINGS, UNIT
+
+#: How long a member may take to load its data and catch up, and after that to respond.
+READY_TIMEOUT_S: Final = 120.0
+RESPONSE_TIMEOUT_S: Final = 15.0
+_WAY_BACK: Final = BEFORE / "command"
+_RESTARTS: Final = (Action.RESTART, Action.RESTART_IF_PERMITTED)
+
+
+def converge(change: Installation, flags: Mapping[str, Any]) -> str:
+    """Make the machine match, and return the last line. Raises: ConfigError, FatalError."""
+    state, build = change.state, builds.choose(flags["build"])
+    is_outdated = change.needs_restart or running.is_outdated(state, change.old)
+    facts = Facts(
+        is_new=change.must_start,
+        is_stopped=service.is_stopped(state),
+        was_ready=state["ActiveState"] == "active",
+        is_outdated=is_outdated or not running.runs(state, build),
+        allows_downtime=flags["allow-downtime"],
+    )
+    action, is_switch = decide(facts), builds.find_linked() != build
+    paths = [*change.list_changes(), *[builds.LINK] * is_switch]
+    permission = Permission(change.old | running.read_environment(state), change.read_login())
+    if action in _RESTARTS and facts.was_ready:
+        for step in install_checks.list_unfinished(change.folder, change.old, change.new):
+            raise FatalError(f"{step} Nothing was changed")
+    try:
+        if action is Action.RESTART_IF_PERMITTED:
+            permission.acquire(is_dry_run=flags["dry-run"])
+        outcome = "Updated" if paths else "Nothing to do"
+        outcome = "Restarted" if action in _RESTARTS else "Started" if facts.is_new else outcome
+        if flags["dry-run"]:
+            return "\n".join([*(f"Would change {one}." for one in paths), f"Dry run: {outcome}."])
+        if action in _RESTARTS:
+            _confirm(state, permission)
+            if paths and facts.was_ready:
+                _keep_way_back(change.folder, flags, is_switch=is_switch)
+        change.write()
+        if is_switch:
+            builds.switch(build)
+            print(printable(f"Switched {builds.LINK} to {build}."))
+        change.start_if_new()
+        if action is Action.STAY_STOPPED:
+            return f"{outcome}: the member stays stopped until you run systemctl start etcdpy."
+        if action in _RESTARTS:
+            _confirm(state, permission)
+            service.restart(state)
+        return f"{outcome}: {_await_member(change, permission, build, action)}"
+    finally:
+        permission.release()
+
+
+def _confirm(before: Mapping[str, str], permission: Permission) -> None:
+    """A suspended or slow run must not act on what it knew earlier."""
+    if service.read_state()["ActiveState"] != before["ActiveState"] or permission.has_expired:
+        raise FatalError(
+            "the member was not restarted, because its state has changed meanwhile, or this run has"
+            " taken too long; run this command again"
+        )
+
+
+def _keep_way_back(folder: Path, flags: Mapping[str, Any], *, is_switch: bool) -> None:
+    """Record what works, unless an unfinished run has done so."""
+    if _WAY_BACK.exists():
+        return
+    BEFORE.mkdir(0o700, parents=True, exist_ok=True)
+    for path in (SETTINGS, UNIT):
+        generated = BEFORE.with_name(path.name)
+        shutil.copy(generated if generated.exists() else path, BEFORE)
+    old = builds.after_switch(builds.find_linked()) if is_switch else builds.find_linked()
+    place = str(folder.resolve())
+    words = [builds.find_own() / builds.PROGRAM, "install", place, "--restart", "--build", old]
+    install = shlex.join(map(str, words + ["--allow-downtime"] * flags["allow-downtime"]))
+    line = f"cp {BEFORE / SETTINGS.name} {BEFORE / UNIT.name} {shlex.quote(place)} && {install}"
+    write_file(_WAY_BACK, line.encode(errors="surrogateescape"))
+
+
+def _await_member(change: Installation, permission: Permission, build: Path, action: Action) -> str:
+    """Return the member's state once there is no more to wait for. Raises: FatalError."""
+    if change.state["ActiveState"] != "active" and not (change.has_data or _WAY_BACK.exists()):
+        service.wait_for_life()
+        return "the member is new, and joins once the others run."
+    url = (change.settings | change.new).get("ETCD_ADVERTISE_CLIENT_URLS", "").split(",")[0]
+    fault = _await_service(permission, url)
+    if not fault and action is not Action.KEEP_RUNNING:
+        time.sleep(service.PROBATION_S)  # in which its clients return, and it may still crash
+        fault = _await_service(permission, url)
+    if not fault and not running.runs(service.read_state(), build):
+        fault = f"does not run {build}; see ExecStart in: systemctl cat etcdpy"
+    if not fault:
+        shutil.rmtree(BEFORE, ignore_errors=True)
+        return "the member serves."
+    remedy = "If other members are broken too, repair them. Then run this command again"
+    if _WAY_BACK.exists():
+        remedy = f"To go back, run as root on this machine: {read_text(_WAY_BACK)}"
+    raise FatalError(f"the member {fault}. {remedy}")
+
+
+def _await_service(permission: Permission, url: str) -> str:
+    """Return "" once the member serves at this URL, or else why it does not."""
+    deadline_s = time.monotonic() + READY_TIMEOUT_S
+    while True:
+        state = service.read_state()
+        if state["Result"] != "success" or service.is_stopped(state):
+            return f"has exited: {service.read_last_message(state)}"
+        fault = f"is not ready after {READY_TIMEOUT_S:.0f} s: {state['StatusText']}"
+        if state["ActiveState"] == "active":
+            deadline_s = min(deadline_s, time.monotonic() + RESPONSE_TIMEOUT_S)
+            fault = permission.probe(url)
+        if not fault or time.monotonic() > deadline_s:
+            return fault
+        time.sleep(service.POLL_S)
