@@ -97,6 +97,7 @@ nav:
       - reference/performance.md
       - reference/messages.md
       - reference/configuration.md
+      - reference/install.md
       - reference/metrics.md
       - reference/python-reference.md
       - repository/CHANGELOG.md
