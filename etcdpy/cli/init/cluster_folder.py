@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 
 from etcdpy.base.errors import ConfigError
 from etcdpy.base.manual import MANUAL
-from etcdpy.cli.init import templates, variables
+from etcdpy.cli.init import cron, templates, variables
 from etcdpy.cli.init.authority import Authority, create_authority
 from etcdpy.cli.init.files import PRIVATE, PUBLIC, keep_previous, read_text, update_file, write_file
 from etcdpy.cli.init.plan import Plan
@@ -61,6 +61,7 @@ def write_cluster(
     for address in plan.machines:
         before = _read_files(folder / address)
         _write_credentials(folder, plan, address, authority, shared)
+        cron.write(folder / address, plan)
         changes.notes.extend(
             _write_settings(folder / address, plan, variables.parse(settings.text))
         )

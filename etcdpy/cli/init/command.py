@@ -90,6 +90,9 @@ def _change_plan(old: Plan, added: Sequence[str], values: Mapping[str, Any]) -> 
     changed["names"] = [*dict.fromkeys([*old.names, *parse_addresses(values["name"])])]
     if values["days"] is not None:
         changed["days"] = values["days"]
+    for flag in ("mail-to", "accept"):
+        if values[flag] is not None:
+            changed[flag.replace("-", "_")] = ",".join(map(str.strip, values[flag].split(",")))
     if values["client-cert-auth"]:
         changed["requires_client_certificates"] = True
     return Plan(**old.model_dump() | changed)
@@ -182,11 +185,14 @@ def _list_steps(folder: Path, plan: Plan, machines: Sequence[str], *, is_new: bo
         lines = ["Start each member that is not running:"]
         lines += [f"  etcdpy run {place}/{one} &" for one in machines]
     else:
-        lines = ["Copy each machine's folder to it, and install it there:"]
-        for one in machines:
-            host = quote(f"root@[{one}]:" if ":" in one else f"root@{one}:")
-            install = f"ssh root@{one} {PROGRAMS}/etcdpy install {one}"
-            lines.append(f"  scp -r {place}/{one} {host} && {install}")
+        host = '"root@[$ip]:"' if any(":" in one for one in plan.machines) else "root@$ip:"
+        install = f"ssh root@$ip {PROGRAMS}/etcdpy install $ip --restart"
+        lines = [
+            "Copy each machine's folder to it, and install it there:",
+            f"  (for ip in {' '.join(plan.machines)}; do",
+            f"      scp -r {place}/$ip {host} && {install} || exit",
+            "  done)",
+        ]
     if not is_new:
         return ["\n".join(lines)]
     url, curl = url_of(plan.machines[0], CLIENT_PORT), f"curl -K {place}/root.curl"
@@ -218,6 +224,19 @@ COMMAND: Final = Command(
             "Back up continuously to this directory, which all machines must share, or to"
             " s3://bucket/prefix. An empty value turns the backup off.",
             value_name="URL",
+        ),
+        Flag(
+            "mail-to",
+            None,
+            "Let cron check the cluster from every machine, and mail problems to this address."
+            " Separate several by commas. An empty value turns the check off.",
+            value_name="ADDRESS",
+        ),
+        Flag(
+            "accept",
+            None,
+            "Send no mail for these warnings, such as open-api,learner. This replaces the list.",
+            value_name="NAMES",
         ),
         Flag("client-cert-auth", False, "Accept only clients that have a certificate."),
         Flag(

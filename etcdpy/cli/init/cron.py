@@ -1,23 +1,63 @@
 """The line with which cron checks the cluster."""
 
+import os
+import shutil
 from pathlib import Path
 from typing import Final
 
+from etcdpy.cli.init.addresses import CLIENT_PORT, url_of
 from etcdpy.cli.init.files import PUBLIC, read_text, write_file
+from etcdpy.cli.init.plan import Plan
+from etcdpy.cli.init.service import PROFILE
 
 PATH: Final = Path("/etc/cron.d/etcdpy")
 NAME: Final = "etcdpy.cron"
+#: A file without this line is the operator's own.
+_MARK: Final = "# etcdpy install replaces this file, unless you delete this line.\n"
+
+
+def write(folder: Path, plan: Plan) -> None:
+    """Write the check into a machine's folder. Raises: OSError."""
+    endpoints = ",".join(url_of(one, CLIENT_PORT) for one in plan.machines)
+    accept = plan.accept and f" --accept {plan.accept}"
+    text = plan.mail_to and (
+        f"{_MARK}# To change it, run etcdpy init with --mail-to or --accept.\n"
+        f"MAILTO={plan.mail_to}\n*/10 * * * * root . {PROFILE}; out=$(ETCDCTL_ENDPOINTS={endpoints}"
+        f' etcdctl cluster status --check{accept} --command-timeout=30s 2>&1) || echo "$out"\n'
+    )
+    if text or (folder / NAME).exists():  # an empty file turns it off, since scp deletes none
+        write_file(folder / NAME, text.encode(), PUBLIC)
+
+
+def is_foreign() -> bool:
+    """Return whether the operator maintains the machine's file. Raises: OSError."""
+    return PATH.exists() and _MARK not in read_text(PATH)
 
 
 def would_change(folder: Path) -> bool:
     """Return whether `install` would change the machine. Raises: OSError."""
-    source = folder / NAME
-    return source.exists() and read_text(source) != (read_text(PATH) if PATH.exists() else "")
+    return (folder / NAME).exists() and not is_foreign() and _read(folder / NAME) != _read(PATH)
 
 
 def install(folder: Path) -> list[str]:
-    """Install the folder's check, and return a line for each change. Raises: OSError."""
+    """Install the check, print warnings, and return a line for each change. Raises: OSError."""
+    text, path = _read(folder / NAME), f"{os.getenv('PATH', os.defpath)}:/usr/sbin"
+    for names in (("cron", "crond"), ("sendmail",)):
+        if text and not any(shutil.which(name, path=path) for name in names):
+            print(f"Warning: this machine has no {names[0]}. Install it, or you get no mail.")
+    if text and is_foreign():
+        print(f"Warning: {PATH} is your own, so it stays. To get the folder's check, rename it.")
+    if _MARK in _read(PATH) and not (folder / NAME).exists():
+        print(f"Warning: {PATH} is no longer kept current. For that, give init --mail-to.")
     if not would_change(folder):
         return []
-    write_file(PATH, (folder / NAME).read_bytes(), PUBLIC)
+    if not text:
+        PATH.unlink()
+        return [f"Removed {PATH}, so this machine no longer checks the cluster."]
+    PATH.parent.mkdir(0o755, exist_ok=True)
+    write_file(PATH, text.encode(errors="surrogateescape"), PUBLIC)
     return [f"Wrote {PATH}."]
+
+
+def _read(path: Path) -> str:
+    return read_text(path) if path.exists() else ""

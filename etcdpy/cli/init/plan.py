@@ -1,5 +1,6 @@
 """`Plan`: what `etcdpy init` remembers about a cluster, in the file `cluster.json`."""
 
+import re
 from pathlib import Path
 from typing import Final, Self
 
@@ -7,6 +8,7 @@ from pydantic import BaseModel, NonNegativeInt, ValidationError, model_validator
 
 from etcdpy.base.errors import ConfigError
 from etcdpy.base.go.addresses import is_ip
+from etcdpy.base.problems import Name
 from etcdpy.cli.init.addresses import is_loopback, parse_addresses
 from etcdpy.cli.init.files import write_file
 from etcdpy.server.healing.join_rules import MEMBERS_MAX
@@ -15,6 +17,8 @@ from etcdpy.server.settings.flags.healing import CLUSTER_SIZE_MAX
 PLAN: Final = "cluster.json"
 #: What a folder holds that was made with OpenSSL, as the manual of 0.5.0 said.
 _MANUAL_FILES: Final = ("ca.pem", "ca-key.pem", "token", "backup.key")
+#: Cron sends no mail to an address with other characters.
+_RECIPIENT: Final = re.compile(r"[a-zA-Z0-9][\w.+-]*(@[\w.-]+)?", re.ASCII)
 
 
 class Plan(BaseModel, frozen=True, extra="forbid"):
@@ -28,6 +32,9 @@ class Plan(BaseModel, frozen=True, extra="forbid"):
     names: tuple[str, ...] = ()
     #: How long new certificates last. Without a limit, they end with the CA.
     days: NonNegativeInt = 0
+    #: Who gets the mail of cron's check, and the warnings that it ignores, separated by commas.
+    mail_to: str = ""
+    accept: str = ""
     #: Once this is true, a missing secret was lost, and a new one would not fit the cluster.
     has_secrets: bool = False
 
@@ -51,6 +58,14 @@ class Plan(BaseModel, frozen=True, extra="forbid"):
             )
         return self
 
+    @model_validator(mode="after")
+    def _check_mail(self) -> Self:
+        if self.mail_to and not all(map(_RECIPIENT.fullmatch, self.mail_to.split(","))):
+            raise ConfigError("--mail-to takes addresses with commas, as in: ops@example.com,root")
+        if self.accept and {*self.accept.split(",")} - {*Name}:
+            raise ConfigError(f"--accept takes only {', '.join(Name)}")
+        return self
+
     @property
     def size(self) -> int:
         """The number of voters. A fourth would tolerate no more failures, so it is a standby."""
@@ -64,8 +79,8 @@ class Plan(BaseModel, frozen=True, extra="forbid"):
 
     def save(self, folder: Path) -> None:
         """Write the plan. Raises: OSError."""
-        # The previous release rejects a field that it does not know.
-        unused = {name for name in ("names", "days") if not getattr(self, name)}
+        # An older release rejects a field that it does not know.
+        unused = {one for one in ("names", "days", "mail_to", "accept") if not getattr(self, one)}
         write_file(folder / PLAN, self.model_dump_json(indent=2, exclude=unused).encode() + b"\n")
 
 

@@ -11,7 +11,7 @@ from etcdpy.base.manual import MANUAL
 from etcdpy.base.progress import printable
 from etcdpy.cli.common.command import Command, Invocation
 from etcdpy.cli.common.flags import Flag
-from etcdpy.cli.init import service, variables
+from etcdpy.cli.init import cron, service, variables
 from etcdpy.cli.init.files import GENERATED, PREVIOUS, explaining_os_errors, read_text, write_file
 from etcdpy.cli.init.plan import PLAN
 from etcdpy.cli.init.service import CREDENTIALS, DROP_IN, FOLDERS, PROFILE, SETTINGS, UNIT
@@ -52,9 +52,9 @@ def _run(invocation: Invocation) -> int:
         if UNIT.exists():
             service.systemctl("disable", "--quiet", "etcdpy")
         for folder in _find_copies(settings):
-            _remove_from(folder, *_FOLDER_FILES)
+            _remove_from(folder, cron.NAME, *_FOLDER_FILES)
         _remove_from(DROP_IN.parent, DROP_IN.name)
-        _remove(UNIT, PROFILE)
+        _remove(*[cron.PATH] * (not cron.is_foreign()), UNIT, PROFILE)
         service.systemctl("daemon-reload")
         own = [name for name, path in CREDENTIALS.items() if path.parent == Path(SECRETS)]
         # An interrupted installation may have left a secret in a temporary file.
@@ -77,6 +77,8 @@ def _read_variables(path: Path) -> dict[str, str]:
 def _list_remains(places: Mapping[str, str], *, has_data: bool) -> Iterator[str]:
     for path in sorted(SETTINGS.parent.glob("etcdpy.*")):
         yield f"Kept {path}, which etcdpy install did not write. It may hold secrets."
+    if cron.PATH.exists():
+        yield f"Kept {cron.PATH}, which is your own."
     names = sorted(path.name for path in Path(STATE).glob("*") if path != _PLACES)
     if names and has_data:
         yield f"{STATE} still has the data. To delete it: etcdpy uninstall --delete-data"

@@ -69,7 +69,7 @@ def test_secrets_are_private_and_no_machine_gets_the_key_of_the_ca(folder, tmp_p
     assert public == {"ca.pem", "member.pem", "etcdpy.service", "etcdpy.sh"}
     assert (folder / "ca-key.pem").read_bytes() not in files_in(FIRST).values()
     assert not [name for name in SECRETS if (folder / name).read_text().strip() in output]
-    assert output.count("/opt/etcdpy/bin/etcdpy install 10.0.1.") == 3
+    assert f"for ip in {' '.join(MACHINES)}; do" in output
     assert (FIRST / "etcdpy.service").read_text() == (ROOT / "deploy/etcdpy.service").read_text()
 
 
@@ -356,3 +356,18 @@ def test_removing_an_unknown_machine_gets_a_warning(folder):
     init(folder, *MACHINES)
     assert "Warning: 10.0.1.21 is not one of" in init(folder, "--remove", "10.0.1.21")
     assert "Warning" not in init(folder, "--remove", MACHINES[2])
+
+
+@pytest.mark.parametrize(("prefix", "host"), [("10.0.1.", "10.0.1.{}"), ("fd00::", "[fd00::{}]")])
+def test_the_printed_loop_has_all_machines_and_stops_at_a_failure(prefix, host):
+    init("my prod", *(f"{prefix}{last}" for last in "123"))
+    shutil.rmtree(f"my prod/{prefix}3")
+    loop = init("my prod").partition(":\n")[2]
+    mocks = f'scp() {{ echo "$2|$3"; }}; ssh() {{ echo "$*"; [ "$4" != {prefix}2 ]; }}\n'
+    output = subprocess.check_output(["sh", "-c", f"{mocks}{loop}echo $?"], text=True)
+    steps = (
+        f"my prod/{prefix}{last}|root@{host.format(last)}:\n"
+        f"root@{prefix}{last} /opt/etcdpy/bin/etcdpy install {prefix}{last} --restart\n"
+        for last in "12"
+    )
+    assert output == "".join(steps) + "1\n"

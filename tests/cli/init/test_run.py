@@ -15,10 +15,9 @@ import pytest
 import etcdpy
 from etcdpy.cli.init import templates
 from etcdpy.cli.init.service import PROFILE
-from tests.cli.init.commands import ISOLATED, MACHINES, init
+from tests.cli.init.commands import ISOLATED, init
 from tests.harness.patient_etcdctl import PATIENT_VARIABLES
 from tests.style.blocks import get_block
-from tests.style.files import ROOT
 
 LOOPBACK = ("127.0.0.1", "127.0.0.2", "127.0.0.3")
 _PRELUDE = """
@@ -79,14 +78,11 @@ def test_the_trial_of_the_manual():
 
 
 def test_the_line_for_cron_prints_only_problems(tmp_path):
-    page = (ROOT / "docs/start/production-cluster.md").read_text()
-    (line,) = re.findall(r"(?m)^\S+ \* \* \* \* (.*)", page)
+    init("prod", *LOOPBACK, "--mail-to=root", "--accept=disk")  # the disk here may be nearly full
+    table = Path("prod", LOOPBACK[0], "etcdpy.cron").read_text()
+    (line,) = re.findall(r"(?m)^\S+ \* \* \* \* root (.*)\n", table)
     assert "%" not in line  # cron would end the command there
-    line = line.replace("--check", "--check --accept disk")  # the disk here may be nearly full
-    for machine, address in zip(MACHINES, LOOPBACK, strict=True):
-        line = line.replace(machine, address)
     Path("job").write_text(line.replace(str(PROFILE), "./profile"))
-    init("prod", *LOOPBACK)
     profile = Path("prod", LOOPBACK[0], PROFILE.name).read_text()
     profile = profile.replace(templates.SECRETS, f"{tmp_path}/prod/{LOOPBACK[0]}")
     Path("profile").write_text(
