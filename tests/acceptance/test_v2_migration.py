@@ -307,7 +307,7 @@ def move_again(team: Team, pair: Pair) -> None:
     names = ("config", "_private", "queue", "events", f"{FOLDER[1:]}/initialize")
     before = team.state(*names)
     assert team.follow("flock").count("STOP: etcdpy has old data") == 3
-    team.follow("is-active etcd")
+    team.follow("set -e; systemctl is-active")
     team.follow("--no-start")
     stop_one_member(team)
     switch(team, pair)

@@ -13,7 +13,13 @@ from etcdpy import __version__
 from tests.deploy.systemd import setting
 from tests.harness.deadlines import LONG_DEADLINE_S
 from tests.harness.process import ROOT, wait_until
-from tests.harness.releases import FORMAT_8, PREVIOUS, PREVIOUS_VERSION, unpack_release
+from tests.harness.releases import (
+    FORMAT_8,
+    PREVIOUS,
+    PREVIOUS_VERSION,
+    read_released,
+    unpack_release,
+)
 from tests.style.blocks import READY, Machine, Process, get_block
 
 pytestmark = pytest.mark.soak
@@ -59,7 +65,7 @@ class Host:
 
     def run(self, text: str) -> str:
         """Run commands, of which those between two `systemctl` lines share a shell."""
-        output = ""
+        output, text = "", text.replace(" &&\n", "\n").replace(" && ", "\n")  # as with set -e
         for part in re.split(r"^(systemctl .*)\n", text, flags=re.MULTILINE):
             if part in ("systemctl stop etcdpy", "systemctl restart etcdpy"):
                 self.member.kill()
@@ -72,6 +78,13 @@ class Host:
 
     def follow(self, page: str, fragment: str) -> str:
         return self.run(get_block(f"docs/guides/{page}.md", fragment).text)
+
+    def follow_released(self, fragment: str) -> str:
+        """Run a block of 0.7.0's upgrade guide, which operators may have put into scripts."""
+        page = self._root / "upgrade.md"
+        page.write_bytes(read_released("6e17725b", "docs/guides/upgrade.md"))
+        text = get_block(str(page), fragment).text
+        return self.run(text.replace("etcdpy-0.7.0-1", "etcdpy-0.8.0-1"))
 
     def wait_for_status(self, text: str, count: int = 1) -> None:
         wait_until(
@@ -125,19 +138,21 @@ def upgrade_and_roll_back(machine: Machine, commit: str, version: str) -> list[H
     first = hosts[0]
     start(*hosts)
     first.run("etcdctl put kept value")
-    first.follow("upgrade", "snapshot save")
+    first.follow_released("snapshot save")
     for host in hosts:
         host.install("etcdpy-0.8.0-1", ROOT)
         if commit != PREVIOUS:
             host.follow("upgrade", "echo ETCD_MAX")
-        host.follow("upgrade", "ln -s")
+        host.follow_released("ln -s")
     first.wait_for_status(f" {__version__} ", 3)
-    assert first.follow("upgrade", "endpoint health").count("is healthy") == 3
+    assert first.follow_released("endpoint health").count("is healthy") == 3
 
-    first.follow("upgrade", "rm /opt")
+    first.follow_released("rm /opt")
     first.wait_for_status(f" {version} ")
     assert first.run("etcdctl get kept") == "kept\nvalue\n"
-    first.follow("upgrade", "ln -s")
+    first.run("systemctl stop etcdpy\nmv /opt/etcdpy /opt/etcdpy-venv")
+    for _ in range(2):
+        first.follow("upgrade", "ln -s")
     return hosts
 
 

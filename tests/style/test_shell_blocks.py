@@ -27,12 +27,14 @@ _REASONS = {
     "is the same as a step of the restore": {"docs/runbooks/replace-a-member.md": ("systemctl",)},
     "installs system packages": {
         "docs/start/install.md": ("apt-get install python3-venv", "apt-get install gcc"),
-        "docs/start/production-cluster.md": ("apt-get",),
+        "docs/start/production-cluster.md": ("apt-get update",),
     },
     "needs systemd": {
+        "docs/internals/testing.md": ("restart.sh",),
+        "docs/start/production-cluster.md": ("sudo",),
         "docs/runbooks/index.md": ("journalctl",),
         "docs/guides/back-up.md": ("systemctl stop",),
-        "docs/guides/migrate.md": ("/var/lib/etcdpy\nsystemctl start",),
+        "docs/guides/migrate.md": ("/var/lib/etcdpy &&\nsystemctl start",),
     },
     "needs Docker or Kubernetes": {
         "docs/guides/kubernetes.md": (
@@ -68,8 +70,8 @@ _REASONS = {
     },
     "tests/deploy/test_package.py tests its files": {"docs/start/install.md": ("make package",)},
     "needs systemd; tests/deploy/package.sh runs it": {
-        "docs/start/production-cluster.md": ("dpkg -i",),
-        "docs/guides/upgrade.md": ("dpkg -i",),
+        "docs/start/production-cluster.md": ("make package",),
+        "docs/guides/upgrade.md": ("apt-get install", "etcdpy init", "--restart ||", "--build"),
     },
     "needs jq; tests/server/audit runs it": {"docs/guides/observe.md": ("as $key", "uniq -c")},
     "tests/packaging tests it": {
@@ -81,7 +83,7 @@ _REASONS = {
         "docs/guides/migrate.md": (
             *("--no-start", "pause --wait", "quorum=true", "import /var/lib/etcd/default"),
             *("cluster status", "resume --wait", "etcdctl export", "_index", "etcdctl import"),
-            *("flock", "is-active etcd", "mv /var/lib/etcd/default"),
+            *("flock", "set -e; systemctl is-active", "mv /var/lib/etcd/default"),
         ),
     },
     "tests/cli/etcdctl/test_undo_recipe.py runs it": {
@@ -99,9 +101,7 @@ _REASONS = {
     "tests/deploy/test_guides.py runs it": {
         "docs/guides/back-up.md": ("systemctl restart", 'backup list "', "snapshot save"),
         "docs/guides/undo.md": ("set -a",),
-        "docs/guides/upgrade.md": (
-            *("snapshot save", "ln -s", "endpoint health", "sed -i", "rm /opt", "echo"),
-        ),
+        "docs/guides/upgrade.md": ("ln -s", "sed -i", "echo"),
         "docs/guides/members.md": ("resize 5", "cluster status", "resize 3"),
     },
 }
