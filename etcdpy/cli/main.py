@@ -348,17 +348,8 @@ def version_lines(reported: str) -> list[str]:
         f"Go Version: none (CPython {sys.version.split()[0]})",
         f"Go OS/Arch: {host.sysname.lower()}/{machine}",
         f"etcdpy Version: {__version__}{' (compiled)' if process.is_compiled() else ''}",
-        *_read_package_lines(),
+        *process.read_package_record().splitlines(),
     ]
-
-
-def _read_package_lines() -> list[str]:
-    """Return what `make package` has recorded about its bundle. Other builds have no record."""
-    try:
-        with open(os.path.join(sys.prefix, "etcdpy-package.txt"), encoding="utf-8") as file:
-            return file.read().splitlines()
-    except OSError:
-        return []
 
 
 def render_flags() -> str:

@@ -10,6 +10,7 @@ import logging
 import os
 import resource
 import signal
+import sys
 from collections.abc import Coroutine
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -45,6 +46,14 @@ _SIGNAL_NAMES = {signal.SIGTERM: "terminated", signal.SIGINT: "interrupt"}
 def is_compiled() -> bool:
     """Return whether the hot modules were compiled with mypyc (see setup.py)."""
     return not str(blocks.__file__).endswith(".py")
+
+
+def read_package_record() -> str:
+    """Return what `make package` has recorded about its bundle. Other builds have no record."""
+    try:
+        return Path(sys.prefix, "etcdpy-package.txt").read_text("utf-8", "replace")
+    except OSError:
+        return ""
 
 
 def get_limits(kind: int, name: str) -> tuple[int, int]:

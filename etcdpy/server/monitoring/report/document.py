@@ -125,7 +125,7 @@ def _describe_member(part: Part, leader: Sample | None, *, has_alarm: bool) -> d
         "client_urls": [display_text(url) for url in member.client_urls],
         "lag": _find_lag(part, leader),
         "condition": display_text(part.trouble.state),
-        **dict.fromkeys(V2Space._fields),  # older releases do not report these
+        **dict.fromkeys((*V2Space._fields, "package_build")),  # older releases do not report these
     }
     if isinstance(outcome, str):
         unknown = dict.fromkeys(
@@ -144,6 +144,7 @@ def _describe_member(part: Part, leader: Sample | None, *, has_alarm: bool) -> d
         **(outcome.v2_space._asdict() if outcome.v2_space else {}),
         "version": display_text(state.version),
         "is_compiled": outcome.is_compiled,
+        "package_build": display_text(outcome.package_build) or None,
         "requests_per_s": totals["requests_per_s"],
         "p99_ms": totals["p99_ms"],
     }

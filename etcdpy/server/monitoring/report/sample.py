@@ -161,6 +161,7 @@ class Sample(NamedTuple):
     old_files: OldFiles = OldFiles()
     v2_space: V2Space | None = None
     problems: Sequence[Problem] = ()  # apart from those that the fields above show
+    package_build: str = ""
 
 
 _Record = TypeVar(
@@ -217,6 +218,8 @@ def decode_sample(data: bytes) -> Sample:
         is_compiled = build[0] if build else None
         if not isinstance(is_compiled, bool | None):
             raise ValueError("the kind of build is not a boolean")
+        if not isinstance(package_build := build[7] if len(build) > 7 else "", str):
+            raise ValueError("the package's build number is not a string")
         if type(recorded_since_ms) is not int or recorded_since_ms < 0:
             raise ValueError("the start of the records is not a time")
         sample = Sample(
@@ -237,6 +240,7 @@ def decode_sample(data: bytes) -> Sample:
             _read_record(OldFiles, build[4]) if len(build) > 4 else OldFiles(),
             _read_record(V2Space, build[5]) if len(build) > 5 and build[5] is not None else None,
             tuple(_read_record(Problem, each) for each in problems),
+            package_build[:TEXT_LENGTH_MAX],
         )
     except (msgpack.UnpackException, TypeError) as error:
         raise ValueError(f"the sample is malformed: {error}") from error

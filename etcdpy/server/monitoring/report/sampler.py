@@ -7,7 +7,7 @@ from typing import Final
 from etcdpy.base import condition as conditions
 from etcdpy.base.loops import sleep
 from etcdpy.base.problems import Name, Problem
-from etcdpy.base.system.process import is_compiled
+from etcdpy.base.system.process import is_compiled, read_package_record
 from etcdpy.base.versions import __version__
 from etcdpy.consensus.messages import Role
 from etcdpy.consensus.status import Status
@@ -42,6 +42,8 @@ from etcdpy.server.monitoring.report.sample import (
 
 #: Shorter waits are part of normal operation, and would make the report flicker.
 WAIT_MIN_S: Final = 0.01
+#: Read only once, because a report must not wait for a disk.
+_PACKAGE: Final = re.match(r"Package: \S+-(\w+) ", read_package_record())
 
 
 def take_sample(sources: MetricSources, usage: Usage, history_count: int) -> Sample:
@@ -70,6 +72,7 @@ def take_sample(sources: MetricSources, usage: Usage, history_count: int) -> Sam
         old_files=OldFiles(_cut(healer.advice)),
         v2_space=V2Space(sources.tree.usage.size_bytes, quota.bytes_max, quota.keys_max),
         problems=_list_problems(sources),
+        package_build=_PACKAGE[1] if _PACKAGE else "",
     )
 
 

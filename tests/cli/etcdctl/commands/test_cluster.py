@@ -18,7 +18,7 @@ from tests.cli.etcdctl.scripted import scripted
 from tests.harness.cluster import Cluster
 from tests.harness.deadlines import DEADLINE_S
 from tests.harness.healing import KEYS, HealingCluster, keys_of
-from tests.harness.process import Kind, wait_until
+from tests.harness.process import ROOT, Kind, wait_until
 from tests.harness.releases import PREVIOUS, PREVIOUS_VERSION, unpack_release
 from tests.harness.top import HOSTILE, make_report, serving
 
@@ -201,6 +201,35 @@ def test_the_status_shows_each_members_version_and_build_beside_an_older_release
         expect(shown, {current.name: own, old.name: ["unknown", "unknown"]})
 
 
+def test_a_packages_build_number_is_below_the_table_beside_other_builds(tmp_path):
+    package = tmp_path / "package"
+    package.mkdir()
+    (package / "etcdpy").symlink_to(ROOT / "etcdpy")
+    (package / "sitecustomize.py").write_text(f"import sys; sys.prefix = {str(package)!r}")
+    (package / "etcdpy-package.txt").write_text(f"Package: etcdpy-{__version__}-2b (commit abc)\n")
+    with Cluster(Kind.ETCDPY, tmp_path, 3) as members:
+        packaged, plain, old = members.members
+        packaged.sources, old.sources = package, unpack_release(PREVIOUS)
+        members.start()
+
+        def reported(member, field):
+            out = cluster(member.client_url, "status", "-w", "json")[1]
+            rows = json.loads(out or "{}").get("members", ())
+            return [row[field] for row in sorted(rows, key=lambda row: row["name"])]
+
+        def expect(member, field, values):
+            wait_until(lambda: reported(member, field) == values, DEADLINE_S, str(values))
+
+        expect(plain, "package_build", ["2b", None, None])
+        out = wait_for_status(plain.client_url, f"\n\nPackage builds: {packaged.name}=2b\n")
+        assert out.splitlines()[3].split()[2] == __version__
+        for member in (packaged, old):
+            expect(member, "version", [__version__, __version__, PREVIOUS_VERSION])
+        assert "Package" not in wait_for_status(old.client_url, "MEMBER")
+        packaged.kill()
+        expect(plain, "package_build", [None] * 3)
+
+
 @pytest.mark.parametrize("level", [LATEST - 1, LATEST])
 def test_the_status_shows_the_feature_level_and_moves_no_other_line(level):
     with Etcd(max_feature_level=level) as etcd:
@@ -244,7 +273,7 @@ def test_invalid_arguments_are_rejected(args):
 @pytest.mark.parametrize("value", [HOSTILE, None, -1, [HOSTILE], {"a": HOSTILE}])
 def test_a_field_of_any_type_renders_as_printable_text(value):
     names = ("name", "id", "role", "lag", "state", "detail", "peer_url", "reason", "alarm")
-    rows = [dict.fromkeys((*names, "version", "is_compiled"), value), value]
+    rows = [dict.fromkeys((*names, "version", "is_compiled", "package_build"), value), value]
     report = dict.fromkeys(("members", "joiners", "alarms", "advice"), rows)
     scalars = dict.fromkeys(("size", "cluster_id", "feature_level"), value)
     for document in (report | scalars, dict.fromkeys(report, value)):

@@ -122,6 +122,11 @@ def render(report: Document) -> Iterator[str]:
     yield from lay_out(_COLUMNS, [_cells(member) for member in members], None)
     notes = [_describe_joiner(joiner) for joiner in rows_of(report, "joiners")]
     notes += (_describe_alarm(alarm, members) for alarm in rows_of(report, "alarms"))
+    # Not a column, because scripts take the rest of a row as its detail.
+    if builds := [
+        f"{_name(one)}={text}" for one in members if (text := text_of(one, "package_build"))
+    ]:
+        notes.append(f"Package builds: {', '.join(builds)}")
     if notes:
         yield from ("", *notes)
     if others := advice_of(report, "other_problems"):
