@@ -133,11 +133,16 @@ guard_script() {
     cat <<END
 if [ /opt/etcdpy -ef /opt/$name ]; then
     echo "$name cannot be $1, because /opt/etcdpy points to it." >&2
-    echo "Switch to another build first, or stop the member and run: rm /opt/etcdpy" >&2
+    echo "$2" >&2
     exit 1
 fi
 END
 }
+install_guard() {
+    guard_script 'installed again' \
+        "Nothing was changed. To skip an installed package, use: $1 install ./FILE. To replace its files, switch to another build first."
+}
+removal_guard() { guard_script removed 'Switch to another build first, or stop the member and run: rm /opt/etcdpy'; }
 
 pack_tar() {
     tar -C "$tree/.." --sort=name --owner=0 --group=0 --mtime="@$SOURCE_DATE_EPOCH" \
@@ -157,9 +162,9 @@ Depends: libc6 (>= 2.28), libstdc++6
 Description: $summary
 END
     script() { printf '%s\n' '#!/bin/sh' "case \$1 in $2)" "$3" 'esac' >"$control/$1"; }
-    script preinst 'install|upgrade' "$(guard_script 'installed again')"
+    script preinst 'install|upgrade' "$(install_guard apt-get)"
     script postinst configure "$(link_script)"
-    script prerm remove "$(guard_script removed)"
+    script prerm remove "$(removal_guard)"
     chmod 755 "$control"/p*
     # Debian 11 cannot unpack zstd, which is Ubuntu's default.
     dpkg-deb --root-owner-group -Zgzip -z6 --build "$work/root" "$work/files/${name}_amd64.deb" >/dev/null
@@ -183,12 +188,12 @@ $summary
 %install
 cp -al '$work/root/opt' %buildroot/
 %pre
-$(guard_script 'installed again')
+$(install_guard dnf)
 %post
 $(link_script)
 %preun
 [ "\$1" = 0 ] || exit 0
-$(guard_script removed)
+$(removal_guard)
 %files
 %defattr(-,root,root,-)
 /opt/$name
