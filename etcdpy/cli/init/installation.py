@@ -92,7 +92,7 @@ class Installation:
         return paths + [cron.PATH] * cron.would_change(self.folder)
 
     def read_login(self) -> dict[str, str]:
-        """Return root's variables for etcdctl. Other members may need the new credentials already."""
+        """Return root's variables for etcdctl. Other members may already need the new login."""
         script = _preview(self.folder, PROFILE)[1]
         for source, path in self._list_credentials():
             script = script.replace(str(path), f"./{source.name}")

@@ -91,8 +91,9 @@ class Permission:
 
     def _attempt(self, *, is_dry_run: bool) -> str:
         """Return the obstacle, or ""."""
-        for self._voter_url in self._urls:
-            if not (fault := self.probe(self._voter_url, "/readyz?exclude=data_corruption")):
+        for url in self._urls:
+            if not (fault := self.probe(url, "/readyz?exclude=data_corruption")):
+                self._voter_url = url
                 break
         else:  # only the member's own word, given twice, proves that there is no service to lose
             is_down = fault.startswith(_NOT_READY) and self.probe(self._own).startswith(_NOT_READY)
@@ -106,7 +107,7 @@ class Permission:
                 rows = ReportSource(client, (user, password), is_v2_required=False).fetch(1, "")
                 return find_obstacle(self._name, [*pool.map(self._examine, rows["members"])])
         except CtlError as error:
-            return f"{self._voter_url} cannot grant that: {error}"
+            return f"{url} cannot grant that: {error}"
 
     def _lock(self, client: Client) -> bool:
         until_s = time.monotonic() + VALID_S

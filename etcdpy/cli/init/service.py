@@ -73,7 +73,7 @@ def is_stopped(state: dict[str, str]) -> bool:
 
 
 def wait_while_stopping(replaced: str | None = None) -> dict[str, str]:
-    """Return the state once no process is stopping, or has the `replaced` ID. Raises: FatalError."""
+    """Return the state once no process is stopping or has the `replaced` ID. Raises: FatalError."""
     for _ in range(int(_STOP_TIMEOUT_S / POLL_S)):
         state = read_state()
         if state["ActiveState"] != "deactivating" and state["InvocationID"] != replaced:

@@ -19,7 +19,7 @@ from tests.harness.ports import free_port
 from tools.mutants import switch
 
 SOURCES = Path(etcdpy.__file__).parents[1]
-_MOUNTS = """
+MOUNTS = """
 for name in etc opt var; do
     mkdir -p "$0/$name" "$0/work/$name"
     mount -t overlay -o "lowerdir=/$name,upperdir=$0/$name,workdir=$0/work/$name" overlay /$name
@@ -49,6 +49,9 @@ class Machine:
         text = "".join(f"{name}={value}\n" for name, value in (values | others).items())
         (self.root / "systemctl.state").write_text(text)
 
+    def enter(self):
+        return ["unshare", "--mount", "sh", "-ec", MOUNTS, self.root]
+
     def run(self, *words):
         environment = {
             "PATH": f"{self.root}:/usr/bin:/bin",
@@ -57,7 +60,7 @@ class Machine:
         }
         if switch.VARIABLE in os.environ:  # or no mutant would reach the command
             environment[switch.VARIABLE] = os.environ[switch.VARIABLE]
-        command = ["unshare", "--mount", "sh", "-ec", _MOUNTS, self.root, *words]
+        command = [*self.enter(), *words]
         done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
         return done.returncode, done.stdout + done.stderr
 
@@ -82,12 +85,16 @@ class Machine:
         return (self.root / "systemctl.log").read_text().count("start")
 
 
+def skip_without_mounts(machine):
+    if os.geteuid() != 0 or os.path.exists("/etc/etcdpy.env") or machine.run("true")[0] != 0:
+        pytest.skip("needs root, overlay mounts and a machine without the service")
+
+
 @pytest.fixture
 def machine(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     machine = Machine(tmp_path / "root")
-    if os.geteuid() != 0 or os.path.exists("/etc/etcdpy.env") or machine.run("true")[0] != 0:
-        pytest.skip("needs root, overlay mounts and a machine without the service")
+    skip_without_mounts(machine)
     (machine.root / "opt/backup").mkdir()
     Path("backup").symlink_to(machine.root / "opt/backup")
     init("prod", "db1", "--backup-url", "/opt/backup")

@@ -1,0 +1,234 @@
+"""`etcdpy install --restart` with real members. `tests/deploy/restart.sh` adds the real systemd."""
+
+import re
+import shutil
+import subprocess
+import sys
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from pathlib import Path
+
+import pytest
+
+from etcdpy.cli.init import variables
+from etcdpy.cli.init.permission import LEASE_ID
+from tests.cli.init.commands import init
+from tests.cli.init.test_install import MOUNTS, SOURCES, Machine, append, skip_without_mounts
+from tests.harness.deadlines import LONG_DEADLINE_S
+from tests.harness.process import tied_to_parent, wait_until
+from tests.harness.releases import PREVIOUS, unpack_release
+
+SERVES, IDLE = "Restarted: the member serves.", "Nothing to do: the member serves."
+#: It maps itself into memory, as a build maps its libraries. A run that must fail need not wait.
+_PROGRAM = """#!{python}
+import mmap, os, sys
+library = mmap.mmap(os.open(__file__, os.O_RDONLY), 0, prot=mmap.PROT_READ)
+sys.path.insert(0, {sources!r})
+if "--restart" in sys.argv:
+    from etcdpy.cli.init import permission, restart, service
+    service.PROBATION_S = 0
+    permission.PATIENCE_S = permission.QUEUE_S = float(os.environ.get("WAIT_S", 120))
+    restart.RESPONSE_TIMEOUT_S = permission.PATIENCE_S
+from etcdpy.__main__ import main
+sys.exit(main())
+"""
+
+
+class Host(Machine):
+    """A machine that keeps its mounts and runs its member, in the network of `neighbour`."""
+
+    def __init__(self, root, stack, neighbour):
+        super().__init__(root)
+        self.name = root.name
+        self.add_build("etcdpy", SOURCES)
+        network = ["nsenter", f"-t{neighbour.pid}", "-n"] if neighbour else ["unshare", "--net"]
+        command = [*network, "unshare", "--pid", "--kill-child", "--mount", "sh", "-ec", MOUNTS]
+        command += [root, sys.executable, "-P", Path(__file__).with_name("supervisor.py"), root]
+        process = subprocess.Popen(tied_to_parent([*map(str, command)]), stdout=subprocess.PIPE)
+        stack.enter_context(process)
+        stack.callback(process.kill)
+        self.pid = int(process.stdout.readline())
+        self.shell("mount -t proc proc /proc; ip link set lo up")
+
+    def enter(self):
+        return ["nsenter", f"-t{self.pid}", "-m", "-n", "-p", "-w"]
+
+    def add_build(self, name, sources):
+        program = self.root / "opt" / name / "bin/etcdpy"
+        program.parent.mkdir(parents=True, exist_ok=True)
+        program.write_text(_PROGRAM.format(python=sys.executable, sources=str(sources)))
+        program.chmod(0o755)
+
+    def shell(self, script, code=0):
+        result = self.run("sh", "-ec", script)
+        assert result[0] == code, result
+        return result[1].strip().rpartition("\n")[2]
+
+    def converge(self, flags="", build="etcdpy", code=0):
+        """Copy the folder, and return the command's last line."""
+        shutil.copytree(f"prod/{self.name}", f"copies/{self.name}", dirs_exist_ok=True)
+        command = f"/opt/{build}/bin/etcdpy install copies/{self.name} --restart {flags}"
+        return self.shell("WAIT_S=0 " * code + command, code)
+
+    def refuses(self, flags="", build="etcdpy"):
+        before = self.files, self.starts, self.shell("realpath /opt/etcdpy")
+        line = self.converge(flags, build, code=1)
+        assert (self.files, self.starts, self.shell("realpath /opt/etcdpy")) == before
+        return line
+
+    def await_state(self, state, verb="show"):
+        self.shell(f"systemctl {verb} etcdpy")
+        path = self.root / "systemctl.state"
+        wait_until(
+            lambda: variables.parse(path.read_text())["ActiveState"] == state,
+            LONG_DEADLINE_S,
+            state,
+        )
+
+    def etcdctl(self, words):
+        command = f"{sys.executable} -m etcdpy.cli.etcdctl --command-timeout=60s {words}"
+        return self.shell(f". prod/root.sh; {command}")
+
+
+@pytest.fixture
+def hosts(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    skip_without_mounts(Machine(tmp_path / "probe"))
+    with ExitStack() as stack:
+        found = []
+        for name in ("127.0.0.2", "127.0.0.3", "127.0.0.4"):
+            found.append(Host(tmp_path / name, stack, found[0] if found else None))
+        yield found
+
+
+def change(line, *words):
+    append("prod/cluster.env", line)
+    init("prod", *words)
+
+
+def start(*hosts, build="etcdpy", flags=""):
+    init("prod", *(host.name for host in hosts))
+    change("ETCD_BCRYPT_COST=4\nETCD_ELECTION_TIMEOUT=2000")
+    for host in hosts:
+        assert host.converge(flags, build).startswith("Started: the member is new")
+    for host in hosts:
+        host.await_state("active")
+    return hosts
+
+
+def test_no_member_stops_while_another_is_stopped_and_that_one_stays_stopped(hosts):
+    first, second, third = start(*hosts)
+    third.await_state("inactive", "stop")
+    assert first.converge() == IDLE
+    change("ETCD_SNAPSHOT_COUNT=5000", "--client-cert-auth")
+    for flags in ("", "--dry-run"):
+        assert f"no quorum without it; {third.name} is down" in first.refuses(flags)
+    assert third.converge().startswith("Updated: the member stays stopped")
+    assert third.starts == 1
+    third.await_state("active", "start")
+    assert [host.converge() for host in (first, second, *hosts)] == [SERVES] * 2 + [IDLE] * 3
+    assert [host.starts for host in hosts] == [2, 2, 2]
+    assert first.etcdctl("lease list") == "found 0 leases"
+
+
+@pytest.mark.parametrize(
+    ("line", "cause"),
+    [
+        ("ETCD_LISTEN_CLIENT_URLS=https://127.0.0.1:2379", "does not respond at https://127.0.0.2"),
+        ("ETCD_KEY_FILE=/etc/etcdpy/ca.pem", "has exited"),
+    ],
+    ids=["address", "crash"],
+)
+def test_a_bad_setting_stops_at_one_member_and_the_printed_line_goes_back(hosts, line, cause):
+    first, second, _ = start(*hosts)
+    before = variables.parse(first.settings.read_text())
+    change(line)
+    for _ in range(2):
+        script = f"WAIT_S=8 /opt/etcdpy/bin/etcdpy install prod/{first.name} --restart"
+        assert cause in (error := first.shell(script, 1))
+    assert "may not stop" in second.refuses()
+    assert first.shell(error.partition("on this machine: ")[2]) == SERVES
+    assert variables.parse(first.settings.read_text()) == before
+
+
+def test_runs_at_the_same_time_restart_one_member_after_the_other(hosts):
+    first, *_ = start(*hosts)
+    change("ETCD_SNAPSHOT_COUNT=5000")
+    for host in hosts:  # the mock records the others' states at each restart
+        append(
+            host.root / "systemctl", '[ "$1" != restart ] || { sleep 2; cat 127*/*.state >>seen; }'
+        )
+    with ThreadPoolExecutor() as pool:
+        assert [*pool.map(Host.converge, hosts)] == [SERVES] * 3
+    states = re.findall(r"ActiveState=(\w+)", Path("seen").read_text())
+    assert all(states[n : n + 3].count("active") >= 2 for n in (0, 3, 6))
+
+    change("ETCD_SNAPSHOT_COUNT=6000")
+    append(first.root / "systemctl", '[ "$1" != reset-failed ] || ! rm once || kill -9 $PPID')
+    Path("once").touch()
+    first.shell(f"! /opt/etcdpy/bin/etcdpy install prod/{first.name} --restart")
+    assert "another restart is under way" in hosts[1].refuses()
+    assert first.etcdctl("get --prefix ''") == ""
+    assert "granted with TTL(45s)" in first.etcdctl(f"lease timetolive {LEASE_ID:x}")
+    first.etcdctl(f"lease revoke {LEASE_ID:x}")
+    assert first.converge() == SERVES
+
+
+def test_an_upgrade_and_its_rollback_can_be_repeated_on_any_machine(hosts):
+    for host in hosts:
+        host.add_build("etcdpy", unpack_release(PREVIOUS))
+        host.add_build("new", SOURCES)
+    first, second, _ = start(*hosts, build="new", flags="--build /opt/etcdpy")
+    first.etcdctl("put kept value")
+    assert [first.converge(build="new") for _ in range(2)] == [SERVES, IDLE]
+    back = "--build /opt/etcdpy-venv-1"
+    assert "is missing" in second.refuses(back, "new")
+    assert [first.converge(back, "new") for _ in range(2)] == [SERVES, IDLE]
+    first.shell("ln -sfT new /opt/etcdpy")  # the link is no proof of what runs
+    assert first.converge(build="new") == SERVES
+    assert first.etcdctl("get kept") == "value"
+
+
+def test_a_mistyped_address_of_a_new_cluster_is_corrected(hosts):
+    first, second, third = hosts
+    init("prod", first.name, second.name, "127.0.0.40")
+    for host in (first, second):
+        host.converge()
+    assert first.converge().startswith("Nothing to do: the member is new")
+    init("prod", third.name, "--remove=127.0.0.40")
+    assert "systemctl restart etcdpy" in first.install(f"prod/{first.name}")
+    assert [host.converge().split(":")[0] for host in hosts] == ["Restarted"] * 2 + ["Started"]
+    assert first.etcdctl("put formed yes") == "OK"
+
+
+def test_a_single_member_restarts_only_with_the_flag_and_only_for_a_reason(hosts):
+    (host,) = start(hosts[0])
+    for edit in (
+        "echo ETCD_SNAPSHOT_COUNT=7000 >>/etc/etcdpy.env",
+        "sed -i /SNAPSHOT_COUNT/d /etc/etcdpy.env",
+        "echo Nice=0 >>/etc/systemd/system/etcdpy.service",
+        "touch /opt/etcdpy/bin/etcdpy",  # as pip does
+    ):
+        host.shell(edit)
+        assert "add --allow-downtime" in host.refuses()
+        assert host.converge("--allow-downtime").startswith(SERVES)
+    init("prod", "127.0.0.9", "--renew")
+    assert host.converge() == "Updated: the member serves."
+    change("ETCD_SNAPSHOT_COUNT=5000")
+    before = host.files, host.starts
+    assert host.converge("--allow-downtime --dry-run") == "Dry run: Restarted."
+    assert (host.files, host.starts) == before
+    change("ETCD_DATA_DIR=/var/lib/etcdpy/other")
+    assert "the member starts empty" in host.refuses("--allow-downtime")
+
+
+def test_a_prepared_member_stays_stopped_and_an_old_edit_is_named(hosts):
+    host = hosts[0]
+    init("prod", host.name)
+    assert "stays stopped" in host.converge("--no-start")
+    host.shell("echo ETCD_SNAPSHOT_COUNT=7 >>/etc/etcdpy.env")
+    change("ETCD_SNAPSHOT_COUNT=5000")
+    assert "ETCD_SNAPSHOT_COUNT=7 in /etc/etcdpy.env overrides" in host.install(f"prod/{host.name}")
+    assert host.converge().endswith("differs from the folder in ETCD_SNAPSHOT_COUNT.")
+    assert "--dry-run needs --restart" in host.install("prod", "--dry-run", code=2)
+    assert host.starts == 0
