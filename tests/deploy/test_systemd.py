@@ -47,6 +47,11 @@ def test_a_member_that_a_stray_signal_ends_is_restarted() -> None:
     assert set(setting("RestartForceExitStatus").split()) == {"SIGHUP", "SIGINT", "SIGTERM"}
 
 
+def test_a_member_that_was_removed_while_off_stays_down() -> None:
+    """It exits with 0 before it is ready, which systemd counts as the failure `protocol`."""
+    assert setting("RestartPreventExitStatus") == "0"
+
+
 def test_the_member_has_priority_but_leaves_its_neighbours_cpu_time() -> None:
     """A nice level is a factor of 1.25, and the default weight is 100. Source: sched(7)."""
     assert 5 <= 1.25 ** -int(setting("Nice")) <= 10
