@@ -1,7 +1,8 @@
 """Brings a cluster's folder up to date with its plan."""
 
+import itertools
 import secrets
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -9,7 +10,15 @@ from etcdpy.base.errors import ConfigError
 from etcdpy.base.manual import MANUAL
 from etcdpy.cli.init import cron, templates, variables
 from etcdpy.cli.init.authority import Authority, create_authority
-from etcdpy.cli.init.files import PRIVATE, PUBLIC, keep_previous, read_text, update_file, write_file
+from etcdpy.cli.init.files import (
+    PREVIOUS,
+    PRIVATE,
+    PUBLIC,
+    keep_previous,
+    read_text,
+    update_file,
+    write_file,
+)
 from etcdpy.cli.init.plan import Plan
 from etcdpy.cli.init.shared_settings import SHARED, Shared
 from etcdpy.http.tls.issuing import LOOPBACK
@@ -80,6 +89,16 @@ def write_cluster(
         expiring = ", ".join(map(str, authority.expiring))
         changes.notes.append(f"Add --renew, because these expire within three weeks: {expiring}")
     return changes
+
+
+def set_aside(folder: Path, addresses: Sequence[str]) -> Iterator[str]:
+    """Move the folders of removed machines, and yield a line for each. Raises: OSError."""
+    for own in (folder / address for address in addresses):
+        if (own / "etcdpy.env").exists() and not (own / "data").exists():  # a member may run there
+            (folder / PREVIOUS).mkdir(0o700, exist_ok=True)
+            paths = (folder / PREVIOUS / f"{own.name}.{number}" for number in itertools.count(1))
+            kept = own.rename(next(one for one in paths if not one.exists()))
+            yield f"Moved {own} to {kept}, so that it is not installed again."
 
 
 def _create_secrets(folder: Path, names: Sequence[str]) -> None:

@@ -15,7 +15,7 @@ from etcdpy.cli.common.command import Command, Invocation
 from etcdpy.cli.common.flags import Flag
 from etcdpy.cli.init import shared_settings, variables
 from etcdpy.cli.init.addresses import CLIENT_PORT, is_loopback, parse_addresses, url_of
-from etcdpy.cli.init.cluster_folder import Changes, write_cluster
+from etcdpy.cli.init.cluster_folder import Changes, set_aside, write_cluster
 from etcdpy.cli.init.files import explaining_os_errors, locking
 from etcdpy.cli.init.plan import Plan, load_plan
 from etcdpy.cli.init.templates import HIDDEN_PLACE, MEMBER, PROGRAMS, find_backup_directory
@@ -46,6 +46,7 @@ def _run(invocation: Invocation) -> int:
             changes = write_cluster(
                 folder, plan, shared, values["client"], is_renewal=values["renew"]
             )
+            changes.notes.extend(set_aside(folder, parse_addresses(values["remove"])))
     is_late = old.has_secrets and plan.days != old.days and not values["renew"]
     paragraphs = [
         _describe(folder, plan, changes, is_new=not old.has_secrets),
@@ -265,7 +266,8 @@ COMMAND: Final = Command(
         Flag(
             "remove",
             (),
-            "Take a machine that has left the cluster out of the other machines' settings.",
+            "Take a machine that has left the cluster out of the other machines' settings, and move"
+            " its folder into FOLDER/.previous.",
             value_name="ADDRESS",
         ),
     ),

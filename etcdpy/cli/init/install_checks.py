@@ -2,6 +2,7 @@
 
 import json
 import os
+import shlex
 import socket
 import ssl
 from collections.abc import Iterator, Mapping
@@ -67,6 +68,13 @@ def check_settings(
         yield f"the settings no longer have {names}. That changes who may connect."
     if names := ", ".join(_list_lost_names(folder)):
         yield f"the new certificate lacks {names}. If clients use that, add --name."
+    secrets = [folder / one for one in {*CREDENTIALS} - {"ca.pem", "member.pem", "root.pem"}]
+    modes = [one.stat().st_mode for one in (*secrets, folder / SETTINGS.name) if one.exists()]
+    if folder.stat().st_mode & 0o011 and any(mode & 0o044 for mode in modes):
+        yield (
+            f"the secrets in {folder} are readable by other users. Keep the modes when you copy"
+            f" it, and run: chmod -R go= {shlex.quote(str(folder.resolve()))}"
+        )
 
 
 def list_unfinished(folder: Path, old: Mapping[str, str], new: Mapping[str, str]) -> Iterator[str]:

@@ -9,12 +9,15 @@ from pydantic import BaseModel, NonNegativeInt, ValidationError, model_validator
 from etcdpy.base.errors import ConfigError
 from etcdpy.base.go.addresses import is_ip
 from etcdpy.base.problems import Name
+from etcdpy.base.versions import __version__
 from etcdpy.cli.init.addresses import is_loopback, parse_addresses
-from etcdpy.cli.init.files import write_file
+from etcdpy.cli.init.files import GENERATED, read_text, write_file
 from etcdpy.server.healing.join_rules import MEMBERS_MAX
 from etcdpy.server.settings.flags.healing import CLUSTER_SIZE_MAX
 
 PLAN: Final = "cluster.json"
+#: The release that last wrote the folder. 0.7.0 would reject it as a field of the plan.
+_VERSION: Final = f"{GENERATED}/version"
 #: What a folder holds that was made with OpenSSL, as the manual of 0.5.0 said.
 _MANUAL_FILES: Final = ("ca.pem", "ca-key.pem", "token", "backup.key")
 #: Cron sends no mail to an address with other characters.
@@ -82,10 +85,19 @@ class Plan(BaseModel, frozen=True, extra="forbid"):
         # An older release rejects a field that it does not know.
         unused = {one for one in ("names", "days", "mail_to", "accept") if not getattr(self, one)}
         write_file(folder / PLAN, self.model_dump_json(indent=2, exclude=unused).encode() + b"\n")
+        (folder / GENERATED).mkdir(0o700, exist_ok=True)
+        write_file(folder / _VERSION, f"{__version__}\n".encode())
 
 
 def load_plan(folder: Path) -> Plan:
     """Return the plan of a folder, which may be empty or missing. Raises: ConfigError, OSError."""
+    writer = read_text(folder / _VERSION).strip() if (folder / _VERSION).exists() else ""
+    theirs, ours = ([*map(int, re.findall(r"\d+", one)[:3])] for one in (writer, __version__))
+    if theirs > ours:
+        raise ConfigError(
+            f"etcdpy {writer} has written {folder}, and {__version__} could drop its settings;"
+            f" upgrade etcdpy here. To go back on purpose, delete {folder / _VERSION}"
+        )
     if (folder / PLAN).exists():
         try:
             return Plan.model_validate_json((folder / PLAN).read_text("utf-8-sig", "replace"))

@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Iterable, Mapping
+from difflib import get_close_matches
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
@@ -26,6 +27,18 @@ _NEW_CLUSTER: Final = """
 ETCD_PEER_SKIP_CLIENT_SAN_VERIFICATION=true
 """
 FLAGS: Final = {flag_to_env(flag): flag for flag in sources.VALUE_TYPES}
+#: boto3 expands variables in these paths.
+_EXPANDED: Final = ("AWS_CONFIG_FILE", "AWS_SHARED_CREDENTIALS_FILE")
+_KNOWN: Final = (
+    *FLAGS,
+    *("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN", "AWS_PROFILE"),
+    *("AWS_REGION", "AWS_DEFAULT_REGION", "AWS_ENDPOINT_URL", "AWS_CA_BUNDLE"),
+    "AWS_CREDENTIAL_FILE",
+    *_EXPANDED,
+)
+_QUOTE: Final = "[\"'\u2018-\u201f\u00ab\u00bb]"
+#: The syntax of a shell, or a typing mistake, that would become a part of an unquoted value.
+_STRAY: Final = rf'^=|"|\\ |(;|{_QUOTE})$'
 #: These name one machine.
 _IDENTITY: Final = re.compile(r"ETCD_(NAME|(INITIAL_)?ADVERTISE_\w+_URLS)")
 #: These decide who may use a member. One member with a root password enables it for all.
@@ -123,11 +136,13 @@ def _apply_flags(text: str, flags: Mapping[str, str]) -> str:
 
 def _check_lines(path: Path, text: str) -> None:
     """Reject what systemd or the member would pass over, since it may be a protection."""
-    for number, line in enumerate(text.splitlines(), 1):
+    for number, line in enumerate(text.split("\n"), 1):
         if line.strip()[:1] in ("", "#", ";"):
             continue
-        name, value = next(iter(variables.parse(line).items()), ("", ""))
-        if not name:
+        name = next(iter(variables.parse(line)), "")
+        if not line.expandtabs().isprintable():
+            problem = "it has an invisible character, or is not UTF-8; type it again"
+        elif not name:
             problem = "write it as NAME=VALUE, without export and without spaces around the ="
         elif _IDENTITY.fullmatch(name):
             problem = f"{name} differs between machines, so set it in a machine's etcdpy.env"
@@ -135,19 +150,41 @@ def _check_lines(path: Path, text: str) -> None:
             problem = f"{name} has no effect; the password is in {path.with_name('root-password')}"
         elif _is_mistyped(name):
             hint = sources.suggest_flag(name.upper().removeprefix("ETCD_"), flag_to_env)
+            hint = next((f"did you mean {one}?" for one in _find_similar(name)), hint)
             problem = "; ".join(filter(None, [f"{name} is not a setting", hint]))
-        elif re.search(r"\s#", value) and not re.search(r"""=["']""", line):
-            problem = "the comment would be a part of the value, so put it on its own line"
-        elif line.endswith("\\"):
-            problem = "the backslash would make the next line a part of the value, so remove it"
-        else:
+        elif not (problem := _find_misreading(name, line.partition("=")[2].rstrip())):
             continue
         raise ConfigError(f"{path}, line {number}: {problem}")
 
 
+def _find_misreading(name: str, text: str) -> str:
+    """Return why the text after the = would not mean what it seems to, or ""."""
+    value = text.lstrip()
+    is_secret = re.search("SECRET|PASSWORD$|_PROXY$", name.upper())  # it may have any punctuation
+    if not re.fullmatch(r"""'[^']*'|"(\\.|[^"\\])*["]""", value):
+        if re.search(r"\s(#|;|//)", text) or (value.startswith("#") and not is_secret):
+            return "the comment would be a part of the value, so put it on its own line"
+        if value.endswith("\\"):
+            return "the backslash would make the next line a part of the value, so remove it"
+        if re.search(r"(\s|ETCD_|AWS_)[A-Z_\d]+=", value):
+            return "put each setting on its own line"
+        if re.match(_QUOTE, value) or (re.search(_STRAY, value) and not is_secret):
+            return "put one pair of plain quotes around the whole value, and nothing outside them"
+    expansion = r'^"?(\$[A-Z_\d]+|\$[{(].*|`.*`)"?$' if is_secret else r'\$[A-Za-z_{(]|`|^"?~/'
+    is_meant = value.startswith("'") or name in _EXPANDED
+    if not is_meant and re.search(expansion, re.sub(r"\\.", "-", value)):
+        return "$, ` and ~ are not expanded; write the result, or use single quotes to keep them"
+    return ""
+
+
+def _find_similar(name: str) -> list[str]:
+    return get_close_matches(name.upper(), _KNOWN, 1, 0.85)
+
+
 def _is_mistyped(name: str) -> bool:
-    upper = name.upper()
-    return name not in FLAGS and (upper.startswith("ETCD_") or f"ETCD_{upper}" in FLAGS)
+    is_flag = name.upper().startswith("ETCD_") or f"ETCD_{name.upper()}" in FLAGS
+    is_known = name in _KNOWN or name.startswith(("AWS_ENDPOINT_URL_", "ETCDPY_"))
+    return not is_known and (is_flag or bool(_find_similar(name)))
 
 
 def _read_machines(folder: Path, addresses: list[str]) -> dict[str, _Machine]:

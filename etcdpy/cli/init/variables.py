@@ -7,7 +7,7 @@ from typing import Final
 
 from etcdpy.base.variables import show_unknown
 
-_LINE: Final = re.compile(r"^[ \t]*(\w+)=((?:\\.|\\\n|.)*?)[ \t]*$", re.MULTILINE)
+_LINE: Final = re.compile(r"^[ \t]*(\w+)=[ \t]*((?:\\.|\\\n|.)*?)[ \t]*$", re.MULTILINE)
 _PLAIN: Final = re.compile(r"[\w@%+:,./-]*", re.ASCII)
 _SPECIAL: Final = r'([\\"`$])'
 

@@ -14,6 +14,7 @@ import pytest
 import time_machine
 from cryptography import x509
 
+from etcdpy import __version__
 from etcdpy.cli.init import variables
 from etcdpy.cli.init.authority import Authority
 from tests.cli.init.commands import BY_HAND, MACHINES, files_in, init, sourced, try_init
@@ -371,3 +372,26 @@ def test_the_printed_loop_has_all_machines_and_stops_at_a_failure(prefix, host):
         for last in "12"
     )
     assert output == "".join(steps) + "1\n"
+
+
+def test_the_folder_of_a_removed_machine_is_set_aside_each_time(folder):
+    for number in (1, 2):
+        init(folder, *MACHINES)
+        before, kept = files_in(FIRST), folder / f".previous/{MACHINES[0]}.{number}"
+        assert f"Moved {FIRST} to {kept}" in init(folder, "--remove", MACHINES[0])
+        assert (FIRST.exists(), files_in(kept)) == (False, before)
+    kept.rename(FIRST)  # as 0.7.0 or an interrupted run leaves it
+    init(folder, "--remove", f"{MACHINES[0]},token")
+    assert (FIRST.exists(), (folder / "token").exists()) == (False, True)
+
+
+def test_a_folder_of_a_newer_release_is_left_alone(folder):
+    init(folder, "db1")
+    record = folder / ".generated/version"
+    assert record.read_text() == f"{__version__}\n"
+    record.write_text("0.100.0\n")
+    before = files_in(folder)
+    code, output = try_init(folder, "db2")
+    assert (code, "etcdpy 0.100.0 has written" in output, files_in(folder)) == (1, True, before)
+    record.write_text("0.7.9\n")
+    init(folder, "db2")

@@ -193,3 +193,40 @@ def test_the_previous_release_keeps_the_edits_that_were_taken_over():
     init("prod")
     last, current = map(Path.read_text, paths)
     assert variables.merge(last, current, template)[0] == current  # as its init does
+
+
+@pytest.mark.parametrize(
+    ("cause", "lines"),
+    {
+        "comment": ['ETCD_BACKUP_URL="/srv/x"  # note', 'A="a" # "b"', "A=a ; b", "A= # b", "A=#b"],
+        "quotes": ['A="a', "A=a'", 'A="a","b"', "A=\u201ca\u201d", r"A=a\ b", "A=a;", "A==a"],
+        "expanded": ["A=$HOME/a", 'A="/${b}"', "A=~/a", "A=`b`", "AWS_SECRET_ACCESS_KEY=$KEY"],
+        "each setting": ["A=a B=b", "AWS_REGION=aETCD_MAX_WALS=9"],
+        "invisible": ["A=a\u00a0", "A=\u200ba", "A=a\u2028B=b"],
+        "did you mean": ["aws_region=a", "AWS_SECRET_ACESS_KEY=a", "ECTD_MAX_WALS=9"],
+    }.items(),
+)
+def test_a_line_that_would_be_misread_is_rejected(cause, lines):
+    for line in lines:
+        SHARED.write_text(f"{line}\n")
+        code, output = try_init("prod")
+        assert (code, "line 1: " in output, cause in output) == (1, True, True), (line, output)
+
+
+@pytest.mark.parametrize(
+    ("name", "text", "value"),
+    [
+        ("AWS_ENDPOINT_URL_S3", "https://a", "https://a"),
+        ("ETCDPY_PEER_WEBSOCKET", "0", "0"),
+        ("AWS_CONFIG_FILE", "$CREDENTIALS_DIRECTORY/a", "$CREDENTIALS_DIRECTORY/a"),
+        ("AWS_REGION", ' "a" ', "a"),
+        ("AWS_PROFILE", "'$A # \"b\"'", '$A # "b"'),
+        ("AWS_PROFILE", r'"\$A # \"b\""', '$A # "b"'),
+        ("ETCD_BACKUP_URL", "/srv/Jo's share$/#1", "/srv/Jo's share$/#1"),
+        ("AWS_SECRET_ACCESS_KEY", "#a$B`/+=';", "#a$B`/+=';"),
+    ],
+)
+def test_an_unusual_value_keeps_its_meaning(name, text, value):
+    share(f"SSL_CERT_FILE=/a\nhttps_proxy=b\n\t{name}={text}\n")
+    init("prod")
+    assert settings(MACHINES[0])[name] == value
