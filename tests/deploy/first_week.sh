@@ -1,8 +1,8 @@
 #!/bin/bash
 # Follows the production page and the runbooks on machines with a real systemd: a new cluster with a laptop's keys, a lost disk,
 # a fourth machine, a renewal, an undo, a restore, a new address, a lost password and client certificates.
-# It is optional: the machines come from the deploy lab, which is not in this repository. The checkout needs its `.venv`.
-#   LAB=FOLDER first_week.sh CHECKOUT
+# See machines.sh for the requirements. The checkout needs its `.venv`.
+#   first_week.sh CHECKOUT
 # HOLD=FILE keeps the machines up afterwards, and runs each script that appears under that name, until one calls `finish`.
 # Last line: "first_week: N of M checks hold". Exit 0 only where all do.
 . "$(dirname "$0")/lab.sh"
@@ -18,7 +18,7 @@ runs 3 "a lost disk" "$(block Steps 1 runbooks/replace-a-member); systemctl star
 home "its keys are back" up "$(read_key 10.0.1.12 services/web/a)"
 
 on 1 'echo ETCD_SNAPSHOT_COUNT=5000 >>/etc/etcdpy.env; sed -i s/=1h/=2h/ /etc/etcdpy.env'
-home "a fourth machine" "needs no restart" "$(block 'Set up a machine later' 1 $page)"
+home "a fourth machine" Started: "$(block 'Set up a machine later' 1 $page)"
 soon 1 "which is a standby" 1 "$login; etcdctl cluster status | grep -c 'ready to take over'"
 gives 1 "the edits have stayed" "5000 2h 10.0.1.13:2380" '. /etc/etcdpy.env; echo $ETCD_SNAPSHOT_COUNT $ETCD_AUTO_COMPACTION_RETENTION ${ETCD_JOIN##*/}'
 
@@ -53,7 +53,7 @@ home "a change of the password" root "echo another >new; { $(block 'Change the r
   }; mv new prod/root-password; etcdpy init prod; $(install_all $machines); . prod/root.sh; ETCDCTL_API=2 etcdctl user list; etcdctl user list"
 
 home "client certificates" /services/web "$(block 'Require client certificates' 1 guides/secure)
-  $(install_all $machines); for ip in $machines; do ssh root@\$ip systemctl restart etcdpy; done; $(block 'Require client certificates' 2 guides/secure)"
+  $(loop_of $machines); $(block 'Require client certificates' 2 guides/secure)"
 voting 2 "etcdctl has one"
 
 for i in 2 3 4; do on $i 'systemctl stop etcdpy'; done

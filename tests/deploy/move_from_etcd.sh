@@ -1,9 +1,9 @@
 #!/bin/bash
 # Moves a v2 cluster of three members from etcd to etcdpy, back, and to etcdpy again, with the guide's commands and a real systemd.
 # The machines reboot in each phase, and no acknowledged write may be lost. tests/acceptance/test_v2_migration.py covers the steps for Patroni.
-# It is optional: the machines come from the deploy lab, which is not in this repository. The checkout needs its `.venv`, and the host needs
+# See machines.sh for the requirements. The checkout needs its `.venv`, and the host needs
 # Debian's packages jq and etcd-server, whose program and unit the machines get.
-#   LAB=FOLDER move_from_etcd.sh CHECKOUT
+#   move_from_etcd.sh CHECKOUT
 # Last line: "move_from_etcd: N of M checks hold". Exit 0 only where all do.
 . "$(dirname "$0")/lab.sh"
 power_off 4

@@ -1,11 +1,11 @@
 #!/bin/bash
 # Takes the .deb through the production page. Then upgrades a cluster from the previous release's virtual environment to the .deb, and rolls
 # it back, while a client renews a key and must never fail. Both use the manual's commands, a real systemd and a backup to a mock of S3.
-# It is optional: the machines come from the deploy lab, which is not in this repository. The checkout needs its `.venv`.
-#   LAB=FOLDER DEB=FILE package.sh CHECKOUT
+# See machines.sh for the requirements. The checkout needs its `.venv`.
+#   DEB=FILE package.sh CHECKOUT
 # Last line: "package: N of M checks hold". Exit 0 only where all do.
 DEB=$(realpath -e "${DEB:?must name the .deb of make package}") || exit
-without_machines=1
+without_machines=1 TIME=400
 . "$(dirname "$0")/lab.sh"
 
 package=$(dpkg-deb -f "$DEB" Package)
@@ -16,7 +16,7 @@ aws='AWS_ENDPOINT_URL=https://10.0.1.1:9000 AWS_CA_BUNDLE=/etc/s3.crt AWS_REGION
 aws+=' AWS_EC2_METADATA_DISABLED=true'
 for i in 1 2 3; do add_machine $i; on $i 'cat >/etc/s3.crt' <s3.crt; done
 
-guide() { block "$1" "${2:-1}" guides/upgrade | sed "s/etcdpy-[0-9.]*-1/$package/"; }
+guide() { block "$1" "${2:-1}" guides/upgrade | sed "s/etcdpy-[0-9.]*-1/$package/g"; }
 settings="$login; set -a; . /etc/etcdpy.env"
 pid='systemctl show -P MainPID etcdpy'
 runs_from() { gives $1 "machine $1 runs from $2" $2 "dirname \$(readlink /proc/\$($pid)/exe)"; }
@@ -30,7 +30,7 @@ backs_up() {
 
 home "step 1" "Setting up $package" "$(block '1. Install etcdpy' 1 $page | sed '/^make package/d')"
 home "step 2" ok "$(block '2. Start the cluster' 1 $page |
-  sed "s|/mnt/etcdpy-backup|s3://bucket/new; printf '%s\\\\n' $aws >>prod/cluster.env; etcdpy init prod|")"
+  sed "s|/mnt/etcdpy-backup|s3://bucket/new|; 1s|\$|; printf '%s\\\\n' $aws >>prod/cluster.env; etcdpy init prod|")"
 home "step 3" '"value":"up"' "$(block '3. Add a user for your application' 1 $page)"
 runs_from 1 /opt/$package/python/bin
 backs_up installed; is_ok 2
@@ -44,31 +44,26 @@ for i in 1 2 3; do
     find /opt -name 'etcdpy*'"
 done
 
-previous=$(cd "$src"; .venv/bin/python -c 'from tests.harness.releases import *; print(unpack_release(PREVIOUS))')
-git -C "$src" archive "${previous##*/}" | on 1 'mkdir previous; tar -C previous -x'
-TIME=900 runs 1 "the previous release" "python3 -m venv /opt/etcdpy; /opt/etcdpy/bin/pip install './previous[s3]'"
+install_previous 1 '[s3]'
 for i in 2 3; do on 1 'tar -C / -c opt/etcdpy' | on $i 'tar -C / -x'; done
-home "forms a cluster" ok "rm -r prod; PYTHONPATH=$previous python -P -m etcdpy init prod $three --backup-url s3://bucket/old
-  for ip in $three; do printf '%s\n' $aws >>prod/\$ip/etcdpy.env; done; $(block '2. Start the cluster' 1 $page | sed 1d)"
+home "forms a cluster" ok "rm -r prod; PYTHONPATH=$(previous) python -P -m etcdpy init prod $three --backup-url s3://bucket/old
+  for ip in $three; do printf '%s\n' $aws >>prod/\$ip/etcdpy.env; done; $(install_all $three); $(block '2. Start the cluster' 1 $page | tail -1)"
 home "with a user" '"value":"up"' "$(block '3. Add a user for your application' 1 $page); cp prod/ca.pem client-ca.pem"
 start_client
 
-runs 1 "the preparation" "$login; $(guide '1. Prepare')"
-for i in 1 2 3; do
-  before=$(on $i "$pid")
-  runs $i "the package is installed" "$(guide '2. Install the new release beside the old one')"
-  gives $i "beside the running member" "$before" "test -f /opt/etcdpy/pyvenv.cfg && $pid"
-done
-for i in 1 2 3; do
-  runs $i "the switch" "$(guide '3. Switch the members, one at a time')"
-  runs_from $i /opt/$package/python/bin; is_ok $i
-done
-backs_up upgraded
-for i in 1 2 3; do
-  runs $i "the rollback" "$(guide 'Roll back')"
-  runs_from $i /usr/bin
-  soon $i "leaves all healthy" 3 "$login; etcdctl endpoint health --cluster 2>&1 | grep -c 'is healthy'"
-done
+home "the preparation" "Snapshot saved" "$(guide '1. Prepare')"
+before=$(on 1 "$pid")
+home "the package is installed" "Setting up $package" "$(guide '2. Install the new release beside the old one')"
+gives 1 "beside the running member" "$before" "test -f /opt/etcdpy/pyvenv.cfg && $pid"
+home "the switch" Restarted: "$(upgrade_loop /opt/$package)"
+for i in 1 2 3; do runs_from $i /opt/$package/python/bin; done
+before=$(on 1 "$pid")
+home "both steps can be repeated" "Nothing to do:" "$(guide '2. Install the new release beside the old one'; upgrade_loop /opt/$package)"
+gives 1 "without a restart" "$before" "$pid"
+backs_up upgraded; is_ok 3
+home "the rollback" Restarted: "$(rollback_loop /opt/$package /opt/etcdpy-venv-1)"
+for i in 1 2 3; do runs_from $i /usr/bin; done
+soon 1 "leaves all healthy" 3 "$login; etcdctl endpoint health --cluster 2>&1 | grep -c 'is healthy'"
 backs_up returned
 gives 2 "and keeps the data" 1 "$login; etcdctl --command-timeout 60s get /upgraded --print-value-only"
 runs 1 "the unused package can be removed" "dpkg -r $package; test ! -e /opt/$package; etcdpy --version"

@@ -1,12 +1,12 @@
 #!/bin/bash
 # Takes a cluster from the previous release's folder through a shared setting, a fourth machine, a lost folder, a renewal, reboots and an
 # uninstall, with the manual's commands and a real systemd. A client renews a key with a TTL throughout, and must never fail.
-# It is optional: the machines come from the deploy lab, which is not in this repository. The checkout needs its `.venv`.
-#   LAB=FOLDER second_year.sh CHECKOUT
+# See machines.sh for the requirements. The checkout needs its `.venv`.
+#   second_year.sh CHECKOUT
 # Last line: "second_year: N of M checks hold". Exit 0 only where all do.
 . "$(dirname "$0")/lab.sh"
 
-previous=$(cd "$src"; .venv/bin/python -c 'from tests.harness.releases import *; print(unpack_release(PREVIOUS))')
+previous=$(previous)
 for i in 1 2 3; do tar -C "$previous" -c etcdpy | on $i 'mkdir /root/previous; tar -C /root/previous -x'; done
 state() { echo 'systemctl is-active etcdpy'; }
 
@@ -18,14 +18,14 @@ home "an application's user" '"value":"up"' "$(block '3. Add a user for your app
 
 start_client
 
-home "its edits are taken over, and change nothing" "needs no restart" "etcdpy init prod | grep ETCD_MAX_WALS=9; $(install_all $three) | tee out; ! grep 'systemctl restart' out"
+home "its edits are taken over, and change no setting" Installed "etcdpy init prod | grep ETCD_MAX_WALS=9; $(install_all $three) | tee out; ! grep 'Changed ETCD' out"
 home "a shared setting" "Changed ETCD_SNAPSHOT_COUNT" "$(block 'Change a setting' 1 $page)"
 
 home "a fourth machine is prepared" "does not start at boot" "etcdpy init prod 10.0.1.13; scp -r prod/10.0.1.13 root@10.0.1.13:
   ssh root@10.0.1.13 etcdpy install 10.0.1.13 --no-start"
 reboot 4; on 4 'systemctl is-system-running --wait' >/dev/null
 gives 4 "and stays down after a reboot" inactive "$(state)"
-home "until it is started" "needs no restart" "$(block 'Set up a machine later' 1 $page); ssh root@10.0.1.13 systemctl start etcdpy"
+home "until it is started" "stays stopped" "$(block 'Set up a machine later' 1 $page); ssh root@10.0.1.13 systemctl start etcdpy"
 gives 4 "with the cluster's settings" "5000 9" '. /etc/etcdpy.env; echo $ETCD_SNAPSHOT_COUNT $ETCD_MAX_WALS'
 
 home "a password that was only edited is refused" "rejects the password" "cp prod/root-password kept; echo other >prod/root-password; etcdpy init prod

@@ -223,8 +223,9 @@ def test_a_package_never_touches_the_build_in_use(
     assert sorted(os.listdir(link.parent)) == ["etcdpy", "other"]
 
 
-@pytest.mark.skipif(not os.environ.get("LAB"), reason="LAB does not name the deploy lab")
 def test_the_deb_is_installed_upgraded_to_and_rolled_back_on_real_systemd(dist: Path) -> None:
+    if os.geteuid() != 0 or not shutil.which("apt-get"):
+        pytest.skip("needs root on Debian")
     (deb,) = dist.glob("*.deb")
     output = run(ROOT / "tests/deploy/package.sh", ROOT, env={**os.environ, "DEB": str(deb)})
     assert re.search(r"^package: (\d+) of \1 checks hold", output, re.MULTILINE), output

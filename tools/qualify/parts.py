@@ -22,7 +22,6 @@ SKIPS = {
     "this etcd cannot update a directory": "etcd 3.5 lost this v2 behaviour",
     "this etcd's sockets have names like host:port": "a limit of the real etcd",
     "lose its term on full links of 16 kbit/s": "network.md states the limit of 128 kbit/s",
-    "LAB does not name the deploy lab": "the lab's machines are not in this repository",
 }
 COMPILED_SKIPS = {
     **SKIPS,

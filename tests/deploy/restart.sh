@@ -1,0 +1,192 @@
+#!/bin/bash
+# Runs the manual's loop around `etcdpy install --restart` with a real systemd, SSH, sudo and Ansible, while a curl client must never fail.
+# See machines.sh for the requirements. The checkout needs its `.venv`, and the host needs ssh.
+#   restart.sh CHECKOUT
+# SECTIONS="..." selects from `every` below. Each section has its own machines, and JOBS of them run side by side.
+# Each section ends with "SECTION: N of M checks hold". Exit 0 only where all do.
+every='upgrade setting machines mistakes first forms'
+if [ -z "${SECTION:-}" ]; then
+  . "$(dirname "$0")/machines.sh"; prepare
+  once sudo sh -c 'apt-get -o APT::Sandbox::User=root download sudo && mv sudo_*.deb sudo.deb'
+  once ansible sh -c 'python3 -m venv ansible && ansible/bin/pip install ansible-core'
+  [ -e "$P/builds-$digest.tar" ] || SECTION=builds "$0" "$src" || exit
+  printf '%s\n' ${SECTIONS:-$every} | xargs -P "${JOBS:-3}" -I{} env SECTION={} KEEP="${KEEP:+$KEEP/{\}}" BUILDS="$P/builds-$digest.tar" "$0" "$src"
+  exit
+fi
+# The client tries each member only once per request.
+name=$SECTION without_machines=1 TIME=400 patience_s=0 pause_s=.5
+. "$(dirname "$0")/lab.sh"
+new=/opt/etcdpy-new old=/opt/etcdpy-venv-1 four="$three 10.0.1.13"
+
+# The previous release is in /opt/etcdpy itself, where its manual put it.
+section_builds() {
+  add_machine 1; send_checkout 1; install_previous 1
+  runs 1 "the new build" "python3 -m venv --without-pip $new; cp -a /opt/etcdpy/lib $new; rm -r $new/lib/*/site-packages/etcdpy*
+    ETCDPY_COMPILE=0 $new/bin/python -m pip install ."
+  [ $held = $all ] && on 1 'tar -C /opt -c etcdpy etcdpy-new' >builds.tar && rm -f "$P"/builds-*.tar && mv builds.tar "$P/builds-$digest.tar"
+}
+
+ssh-keygen -qt ed25519 -N '' -f key
+printf '%s\n' "IdentityFile $d/key" 'IdentityAgent none' 'User admin' 'BatchMode yes' 'StrictHostKeyChecking no' 'UserKnownHostsFile /dev/null' \
+  'KexAlgorithms curve25519-sha256' 'LogLevel error' >ssh_config
+scp() { command scp -F "$d/ssh_config" "$@"; }
+# On the machine $kill_at, this kills the command as soon as $kill_if succeeds.
+ssh() {
+  [ "$1" != "root@${kill_at:-}" ] || set -- "$1" "${*:2} & until $kill_if || ! kill -0 \$!; do sleep .01; done; kill -9 \$!; wait \$!"
+  command ssh -F "$d/ssh_config" "$@"
+}
+# provide N...: machines with the builds and SSH. /opt/etcdpy is the new build, except before an upgrade.
+provide() {
+  local i
+  for i; do
+    add_machine $i
+    if [ $name = upgrade ]; then on $i 'tar -C /opt -x'; else on $i "tar -C /opt -x etcdpy-new; ln -s $new /opt/etcdpy"; fi <"$BUILDS"
+    on $i 'mkdir -p .ssh; cat >.ssh/authorized_keys; systemctl start ssh systemd-user-sessions' <key.pub
+  done
+}
+serve() {
+  home "the cluster is ready" ok "for ip in $three; do
+    curl -K prod/root.curl -fs --retry 120 --retry-delay 1 --retry-all-errors https://\$ip:2379/readyz; done"
+  home "a user" '"value":"up"' "$(block '3. Add a user for your application' 1 $page); cp prod/ca.pem client-ca.pem"
+  [ $held = $all ] || conclude
+  start_client
+}
+init_flags='--backup-url /mnt/etcdpy-backup --mail-to ops@example.com'
+cluster() { provide 1 2 3; ends "a cluster" "Started Started Started 0" "etcdpy init prod $three $init_flags; $loop"; serve; }
+conclude() {
+  [ -z "${client:-}" ] || check_client
+  for i in "${!init[@]}"; do on $i 'journalctl -u etcdpy -o short-precise'; done >>members.log
+  check "no traceback or refused call" "$(cat members.log output.log | grep -cE 'Traceback|status=31')" 0
+  finish
+}
+
+# ends WHAT WANTED SCRIPT: WANTED has the first word of each machine's last line, and the script's exit code. This sets $output.
+ends() {
+  output=$(at_home "$3" </dev/null); local code=$?
+  echo "== $SECONDS s: $1: $output" >>output.log
+  check "$1" "$(echo $(grep -oP '^(Nothing(?= to do:)|(Updated|Restarted|Started)(?=:))' <<<"$output") $code)" "$2"
+}
+says() { check "the output has the text" "$(grep -oFm1 -- "$1" <<<"$output" || echo "$output")" "$1"; }
+each() { local i; echo $(for i in $(seq ${#init[@]}); do on $i "$1" 2>>errors.log; done); }
+processes() { each 'systemctl show -P MainPID etcdpy'; }
+state() { processes; each 'tar -c /etc/etcdpy* /etc/cron.d /etc/systemd/system --mtime @0 --sort name | cksum; realpath /opt/*'; }
+process='/proc/$(systemctl show -P MainPID etcdpy)'
+use() { check "the processes have $1" "$(each "grep -zcx $1 $process/environ")" "$2"; }
+run_from() { check "the builds in use" "$(each "grep -om1 '/opt/[^/]*' $process/maps")" "$*"; }
+set_to() { home "init with $1" "" "sed -i /^${1%%=*}=/d prod/cluster.env; echo $1 >>prod/cluster.env; etcdpy init prod"; }
+changes_nothing() { local before=$(state); ends "$@"; check "$1: nothing has changed" "$(state)" "$before"; }
+repeated() { changes_nothing "$1, repeated" "$(each 'echo Nothing') 0" "$2"; }
+refused() {
+  on 3 'systemctl stop etcdpy'
+  changes_nothing "$1, with a member down" 1 "$2"; says "no quorum without it"
+  on 3 'systemctl start etcdpy'
+}
+# interrupted WHAT LOOP CONDITION [OUTCOME]: the loop is killed on its second machine, and then run twice
+interrupted() {
+  kill_at=10.0.1.11 kill_if=$3 ends "$1, interrupted" "Restarted 137" "$2"
+  ends "$1, continued" "Nothing ${4:-Restarted} Restarted 0" "$2"
+  repeated "$1" "$2"
+}
+
+section_first() {
+  provide 1 2 3
+  ends "a mistyped address" "Started Started 255" "etcdpy init prod ${three/.12/.21} $init_flags; $(loop_of ${three/.12/.21})"
+  power_off 3
+  ends "its correction, with a machine down" "Restarted Restarted 255" "etcdpy init prod 10.0.1.12 --remove 10.0.1.21; $loop"
+  boot 3; on 3 'ip address add 10.0.1.12/24 dev eth0; systemctl start ssh'
+  kill_at=10.0.1.12 kill_if='[ -e /etc/etcdpy.env ]' ends "the installation, interrupted" "Nothing Nothing 137" "$loop"
+  ends "the installation, continued" "Nothing Nothing Started 0" "$loop"
+  serve; voting 1 "three voters"; repeated "the installation" "$loop"
+}
+
+section_setting() {
+  cluster; set_to ETCD_SNAPSHOT_COUNT=5000
+  changes_nothing "a dry run" 0 "${loop/--restart/--restart --dry-run}"; says /etc/etcdpy.env
+  refused "a setting" "$loop"
+  interrupted "a setting" "$loop" 'grep -q COUNT=5000 /etc/etcdpy.env'
+  use ETCD_SNAPSHOT_COUNT=5000 "1 1 1"
+  set_to ETCD_SNAPSHOT_COUNT=6000; on 1 'systemctl stop etcdpy'
+  local before=$(processes)
+  ends "a loop that begins at a stopped member" "Updated 1" "$loop"
+  check "starts and stops none" "$(processes)" "$before"
+}
+
+section_machines() {
+  cluster; provide 4; loop=$(loop_of $four)
+  on 3 'systemctl stop etcdpy'
+  local before=$(processes)
+  kill_at=10.0.1.13 kill_if='[ -e /etc/etcdpy/ca.pem ]' ends "a new machine, interrupted" "Updated Updated Updated 137" "etcdpy init prod 10.0.1.13; $loop"
+  ends "a new machine, with a member down" "Nothing Nothing Nothing Started 0" "$loop"
+  check "the others were not restarted" "$(processes | cut -d' ' -f-3)" "${before% *}"
+  on 3 'systemctl start etcdpy'; soon 4 "it joins" active 'systemctl is-active etcdpy'
+  repeated "a new machine" "$loop"
+
+  # With a second voter down, there would be no quorum to keep.
+  on 4 'systemctl stop etcdpy'
+  on 2 'journalctl -u etcdpy' >>members.log; power_off 2; umount -R m2/root; rm -rf --one-file-system m2; provide 2
+  kill_at=10.0.1.11 kill_if='[ -L /etc/systemd/system/*.wants/etcdpy.service ]' ends "a rebuilt machine, interrupted" "Nothing 137" "$loop"
+  ends "a rebuilt machine, with a member down" "Nothing Started Nothing Nothing 0" "$loop"
+  soon 2 "it joins again" active 'systemctl is-active etcdpy'; on 4 'systemctl start etcdpy'; voting 2 "three voters"
+  repeated "a rebuilt machine" "$loop"
+  check "cron has the recipient and the new address" "$(each 'grep -zc "ops@example.com.*10.0.1.13" /etc/cron.d/etcdpy')" "1 1 1 1"
+  soon 2 "its command is silent" "" "sed -n 's/^[*0-9][^a-z]* root //p' /etc/cron.d/etcdpy | env -i PATH=/usr/bin:/bin sh 2>&1"
+}
+
+section_upgrade() {
+  local upgrade=$(upgrade_loop $new) rollback=$(rollback_loop $new $old)
+  provide 1 2 3
+  home "the previous release" "" "PYTHONPATH=$(previous) python -P -m etcdpy init prod $three --backup-url /mnt/etcdpy-backup; $(install_all $three)"
+  serve; home "the new init" "" "etcdpy init prod"
+  refused "an upgrade" "$upgrade"
+  ends "one machine is upgraded" "Restarted 0" "${upgrade/$three/10.0.1.10}"
+  # The second machine's build has not moved, so the loop ends there.
+  ends "and all are rolled back" "Restarted 1" "$rollback"; run_from $old /opt/etcdpy /opt/etcdpy
+  interrupted "an upgrade" "$upgrade" '[ -L /opt/etcdpy ]'; run_from $new $new $new
+  refused "a rollback" "$rollback"
+  # systemd finishes a restart that has begun.
+  interrupted "a rollback" "$rollback" '! systemctl -q is-active etcdpy' Nothing; run_from $old $old $old
+  voting 1 "three voters"
+}
+
+section_mistakes() {
+  cluster; set_to ETCD_LISTEN_CLIENT_URLS=https://127.0.0.1:2379
+  local before=$(processes) back try ip
+  for try in once twice; do ends "a setting that cuts off the clients, $try" 1 "$loop"; says "does not respond at https://10.0.1.10:2379"; done
+  back=$(sed -n 's/.*To go back, run as root on this machine: //p' <<<"$output")
+  changes_nothing "and on the other machines" 1 "$(loop_of 10.0.1.11 10.0.1.12)"
+  check "which keep running" "$(processes | cut -d' ' -f2-)" "${before#* }"
+  ends "the printed line goes back" "Restarted 0" "ssh root@10.0.1.10 ${back@Q}"
+  repeated "the corrected folder" "sed -i /LISTEN_CLIENT/d prod/cluster.env; etcdpy init prod; $loop"
+
+  set_to ETCD_SNAPSHOT_COUNT=5000
+  ends "three runs at once" "Restarted Restarted Restarted 0" "$(for ip in $three; do echo "$(loop_of $ip) &"; done) wait"
+  # The machines share a clock.
+  check "restart one member at a time" "$(each 'systemctl show etcdpy -p ActiveExitTimestampMonotonic,ActiveEnterTimestampMonotonic' |
+    tr ' ' '\n' | sort -nt= -k2 | grep -oE 'Exit|Enter' | xargs)" "Exit Enter Exit Enter Exit Enter"
+  use ETCD_SNAPSHOT_COUNT=5000 "1 1 1"
+}
+
+section_forms() {
+  local i with_sudo=$(block_with $page 'sudo /opt/etcdpy')
+  provide 1 2 3
+  for i in 1 2 3; do
+    runs $i "an administrator" 'useradd -m admin; cp -r .ssh ~admin; chown -R admin: ~admin'
+    on $i 'cat >sudo.deb; dpkg -i sudo.deb; echo "admin ALL=(ALL) NOPASSWD: ALL" >/etc/sudoers.d/admin; rm -r .ssh' <"$P/sudo.deb" >>output.log
+  done
+  ends "an installation with sudo" "Started Started Started 0" "etcdpy init prod $three $init_flags; $with_sudo"; serve
+  set_to ETCD_SNAPSHOT_COUNT=5000
+  ends "a setting with sudo" "Restarted Restarted Restarted 0" "$with_sudo"; repeated sudo "$with_sudo"
+
+  block_with $page 'hosts:' >workstation/etcdpy.yml
+  local play="LC_ALL=C.UTF-8 ANSIBLE_HOME=$d/ansible ANSIBLE_PIPELINING=1 ANSIBLE_SSH_ARGS='-F $d/ssh_config -o ControlMaster=auto -o ControlPersist=30'"
+  play+=" $P/ansible/bin/ansible-playbook -v -i ${three// /,} etcdpy.yml"
+  set_to ETCD_SNAPSHOT_COUNT=6000; on 3 'systemctl stop etcdpy'
+  changes_nothing "the playbook, with a member down" 2 "$play"; says "no quorum without it"
+  on 3 'systemctl start etcdpy'
+  ends "the playbook" 0 "$play"; use ETCD_SNAPSHOT_COUNT=6000 "1 1 1"
+  changes_nothing "the playbook, repeated" 0 "$play"
+  check "reports no change" "$(grep -c ' changed=0 ' <<<"$output")" 3
+}
+
+section_$name || check "the section ends" $? 0
+conclude
