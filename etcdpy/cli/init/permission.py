@@ -22,7 +22,7 @@ from etcdpy.cli.init.addresses import CLIENT_PORT, url_of
 from etcdpy.cli.init.restart_rules import Peer, find_obstacle
 from etcdpy.client.core.options import ChannelOptions
 from etcdpy.http.grpc.endpoints import Endpoint
-from etcdpy.pb.messages import lease
+from etcdpy.pb.messages import kv, lease
 
 LEASE_ID: Final = int.from_bytes(b"restart")
 LEASE_TTL_S: Final = 45
@@ -74,7 +74,7 @@ class Permission:
         if self._valid_until_s is not None and not self.has_expired:
             with suppress(CtlError), closing(self._connect()) as client:
                 request = lease.LeaseRevokeRequest(ID=LEASE_ID)
-                client.call("Lease/LeaseRevoke", request, lease.LeaseRevokeResponse)
+                client.call("Lease/LeaseRevoke", request, kv.Response)
         self._valid_until_s = None
 
     def probe(self, url: str, path: str = "/readyz/linearizable_read") -> str:

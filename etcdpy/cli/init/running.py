@@ -27,7 +27,7 @@ def is_outdated(state: Mapping[str, str], settings: Mapping[str, str]) -> bool:
     """Return whether the installed unit or these installed settings differ from the process's."""
     if OUTDATED.exists() and read_text(OUTDATED) == state["InvocationID"]:
         return True
-    if any(_is_newer(Path(one), state) for one in (UNIT, *state["DropInPaths"].split())):
+    if any(_is_newer(Path(one), state) for one in (str(UNIT), *state["DropInPaths"].split())):
         return True
     used = read_environment(state)
     removed = [one for one in used if one.startswith(("ETCD", "AWS_"))]
