@@ -30,7 +30,7 @@ ask() {
     echo "$@" > request.tmp; mv request.tmp request
     while [ -e request ]; do sleep 0.05; done
 }
-systemctl() { ask "$@"; }
+systemctl() { rm -f inactive; ask "$@"; [ ! -e inactive ]; }
 etcdpy() { if [ "$1" = install ]; then ask "$@"; else command etcdpy "$@"; fi; }
 chown() { :; }
 scp() { cp -r "$2" "machines/${3//[^0-9.]/}/"; }
@@ -142,7 +142,8 @@ class Machines:
                 member.launch()
                 _wait_for(member, READY)
             case ("is-active", unit):
-                assert self._services[host, unit].is_running
+                if not self._services[host, unit].is_running:
+                    (self._folder(host) / "inactive").touch()
             case ("disable", "--now", unit):
                 service = self._services[host, unit]
                 if service not in self._stopping:
