@@ -58,7 +58,13 @@ def _run(invocation: Invocation) -> int:
         ),
         *_list_warnings(old, plan, changes, variables.parse(shared.text)),
         *(["The existing certificates stay as they are. To replace them, add --renew."] * is_late),
-        *_list_steps(folder, plan, changes.machines or plan.machines, is_new=not old.has_secrets),
+        *_list_steps(
+            folder,
+            plan,
+            changes.machines or plan.machines,
+            is_new=not old.has_secrets,
+            is_renewal=values["renew"],
+        ),
     ]
     print("\n\n".join("\n".join(map(printable, text.split("\n"))) for text in paragraphs))
     return 0
@@ -180,15 +186,20 @@ def _list_warnings(
         )
 
 
-def _list_steps(folder: Path, plan: Plan, machines: Sequence[str], *, is_new: bool) -> list[str]:
+def _list_steps(
+    folder: Path, plan: Plan, machines: Sequence[str], *, is_new: bool, is_renewal: bool
+) -> list[str]:
     place = quote(os.path.join(".", folder) if re.match(r"-|[^/]*:", str(folder)) else str(folder))
     if plan.is_trial:
         lines = ["Start each member that is not running:"]
         lines += [f"  etcdpy run {place}/{one} &" for one in machines]
     else:
         host = '"root@[$ip]:"' if any(":" in one for one in plan.machines) else "root@$ip:"
-        install = f"ssh root@$ip {PROGRAMS}/etcdpy install $ip --restart"
+        # If the certificates have expired, the first member cannot serve before the second has its.
+        install = f"ssh root@$ip {PROGRAMS}/etcdpy install $ip" + " --restart" * (not is_renewal)
+        upgrade = f"Machines with an older release need the loop in {MANUAL}/guides/upgrade.md."
         lines = [
+            *[upgrade] * (not is_new and not is_renewal),
             "Copy each machine's folder to it, and install it there:",
             f"  (for ip in {' '.join(plan.machines)}; do",
             f"      scp -r {place}/$ip {host} && {install} || exit",

@@ -3,8 +3,9 @@
 import fcntl
 import itertools
 import os
+import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
@@ -20,6 +21,7 @@ GENERATED: Final = ".generated"
 PREVIOUS: Final = ".previous"
 #: With the values after this line, 0.6.0 treats the shared settings as edits, and keeps them.
 _UNSHARED: Final = "# Without cluster.env:\n"
+_LOCK_TIMEOUT_S: Final = 150
 
 
 @contextmanager
@@ -34,10 +36,16 @@ def explaining_os_errors() -> Iterator[None]:
 
 @contextmanager
 def locking(folder: Path) -> Iterator[None]:
-    """Wait until no other run works on a folder. Raises: OSError."""
+    """Wait until no other run works on a folder. Raises: FatalError, OSError."""
     handle = os.open(folder, os.O_RDONLY)
     try:
-        fcntl.flock(handle, fcntl.LOCK_EX)
+        for _ in range(_LOCK_TIMEOUT_S * 10):
+            with suppress(BlockingIOError):
+                fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                break
+            time.sleep(0.1)
+        else:
+            raise FatalError("another run of this command has not finished; resume or end that one")
         yield
     finally:
         os.close(handle)

@@ -13,6 +13,7 @@ from urllib.parse import urlsplit
 
 from etcdpy.base.condition import State
 from etcdpy.base.errors import FatalError
+from etcdpy.base.go.os_errors import describe_error
 from etcdpy.base.progress import printable
 from etcdpy.cli.common import http1
 from etcdpy.cli.etcdctl.client.connection import Client, SecurityConfig
@@ -42,10 +43,10 @@ class Permission:
 
     def __init__(self, settings: Mapping[str, str], login: Mapping[str, str]) -> None:
         self._name, self._login = settings.get("ETCD_NAME", ""), login
-        self._own = settings.get("ETCD_ADVERTISE_CLIENT_URLS", "").split(",")[0]
+        self.own_url = settings.get("ETCD_ADVERTISE_CLIENT_URLS", "").split(",")[0]
         hosts = (urlsplit(url).hostname for url in settings.get("ETCD_JOIN", "").split(","))
         others = [url_of(host, CLIENT_PORT) for host in hosts if host]
-        self._urls = [*(url for url in others if url != self._own), self._own]
+        self._urls = [*(url for url in others if url != self.own_url), self.own_url]
         self._voter_url = ""  # of the voter that was asked last
         self._valid_until_s: float | None = None  # while we hold the lease
 
@@ -84,7 +85,7 @@ class Permission:
             server = http1.Server.of(Endpoint.parse(url, has_tls=True), self._security().tls)
             response = http1.send_request(server, http1.HttpRequest("GET", path), limits)
         except (http1.HttpError, CtlError, OSError, ValueError) as error:
-            return f"does not respond at {url}: {error}"
+            return f"does not respond at {url}: {describe_error(error)}"
         text = " ".join(response.body.decode(errors="replace").split())
         verb = _NOT_READY if "linearizable_read failed" in text else "rejects requests"
         return "" if response.status == 200 else f"{verb} at {url}: {text}"
@@ -96,7 +97,9 @@ class Permission:
                 self._voter_url = url
                 break
         else:  # only the member's own word, given twice, proves that there is no service to lose
-            is_down = fault.startswith(_NOT_READY) and self.probe(self._own).startswith(_NOT_READY)
+            is_down = fault.startswith(_NOT_READY) and self.probe(self.own_url).startswith(
+                _NOT_READY
+            )
             return "" if is_down else f"no voter serves, and this member {fault}"
         try:
             with closing(self._connect()) as client, ThreadPoolExecutor() as pool:
@@ -117,12 +120,16 @@ class Permission:
         except CallError as error:
             if "lease already exists" in str(error):
                 return False
+            if "database space exceeded" in str(error):
+                return True  # the alternative is --allow-downtime, which counts no voters either
             raise
         self._valid_until_s = until_s
         return True
 
     def _examine(self, row: Document) -> Peer:
-        if row["state"] != "voting" or row["condition"] not in ("", State.BACKUP_FAILING):
+        # A busy member is connected, but late for the report. Its own response then decides.
+        is_voting = row["state"] == "voting" or row["error"] == "not responding"
+        if not is_voting or row["condition"] not in ("", State.BACKUP_FAILING):
             fault = f"is {row['condition'] or row['state']}"
         else:
             fault = self.probe("".join(row["client_urls"][:1]))

@@ -36,10 +36,12 @@ def converge(change: Installation, flags: Mapping[str, Any]) -> str:
     )
     action, is_switch = decide(facts), builds.find_linked() != build
     paths = [*change.list_changes(), *[builds.LINK] * is_switch]
-    permission = Permission(change.old | running.read_environment(state), change.read_login())
-    if action in _RESTARTS and facts.was_ready:
-        for step in install_checks.list_unfinished(change.folder, change.old, change.new):
+    used = change.old | running.read_environment(state)
+    permission = Permission(used, change.read_login())
+    if action in _RESTARTS:
+        for step in install_checks.list_unfinished(change.folder, used, change.new):
             raise FatalError(f"{step} Nothing was changed")
+    is_working = facts.was_ready and (not _WAY_BACK.exists() or _is_proven(change, permission))
     try:
         if action is Action.RESTART_IF_PERMITTED:
             permission.acquire(is_dry_run=flags["dry-run"])
@@ -49,7 +51,7 @@ def converge(change: Installation, flags: Mapping[str, Any]) -> str:
             return "\n".join([*(f"Would change {one}." for one in paths), f"Dry run: {outcome}."])
         if action in _RESTARTS:
             _confirm(state, permission)
-            if paths and facts.was_ready:
+            if paths and is_working:
                 _keep_way_back(change.folder, flags, is_switch=is_switch)
         change.write()
         if is_switch:
@@ -75,17 +77,26 @@ def _confirm(before: Mapping[str, str], permission: Permission) -> None:
         )
 
 
+def _is_proven(change: Installation, permission: Permission) -> bool:
+    """Return whether what an unfinished run has installed works after all."""
+    state = change.state
+    is_used = running.runs(state, builds.find_linked()) and not running.is_outdated(
+        state, change.old
+    )
+    return is_used and not permission.probe(permission.own_url)
+
+
 def _keep_way_back(folder: Path, flags: Mapping[str, Any], *, is_switch: bool) -> None:
-    """Record what works, unless an unfinished run has done so."""
-    if _WAY_BACK.exists():
-        return
     BEFORE.mkdir(0o700, parents=True, exist_ok=True)
     for path in (SETTINGS, UNIT):
         generated = BEFORE.with_name(path.name)
         shutil.copy(generated if generated.exists() else path, BEFORE)
     old = builds.after_switch(builds.find_linked()) if is_switch else builds.find_linked()
     place = str(folder.resolve())
-    words = [builds.find_own() / builds.PROGRAM, "install", place, "--restart", "--build", old]
+    program = [builds.find_own() / builds.PROGRAM]
+    if is_switch and builds.after_switch(builds.find_own()) != builds.find_own():
+        program = [old / "bin/python", old / builds.PROGRAM]  # its first line names the old place
+    words = [*program, "install", place, "--restart", "--build", old]
     install = shlex.join(map(str, words + ["--allow-downtime"] * flags["allow-downtime"]))
     line = f"cp {BEFORE / SETTINGS.name} {BEFORE / UNIT.name} {shlex.quote(place)} && {install}"
     write_file(_WAY_BACK, line.encode(errors="surrogateescape"))
@@ -109,6 +120,8 @@ def _await_member(change: Installation, permission: Permission, build: Path, act
     remedy = "If other members are broken too, repair them. Then run this command again"
     if _WAY_BACK.exists():
         remedy = f"To go back, run as root on this machine: {read_text(_WAY_BACK)}"
+    if change.edits:
+        remedy = f"First check your edits of {', '.join(change.edits)} in {SETTINGS}. {remedy}"
     raise FatalError(f"the member {fault}. {remedy}")
 
 

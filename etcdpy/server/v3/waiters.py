@@ -92,8 +92,8 @@ class BackgroundWaiter:
             backend.propose(command, self)
         except EtcdError as error:
             self.set_exception(error)
-        except Exception as unexpected:
-            self.set_exception(EtcdError(RAFT_INTERNAL, repr(unexpected).encode()))
+        except Exception:
+            self.set_exception(EtcdError(RAFT_INTERNAL, b"unexpected error"))
             raise
 
 

@@ -5,10 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.cli.init import test_install
 from tests.cli.init.commands import init, try_init
 
-machine = test_install.machine
 INSTALLED = "cron.d/etcdpy"
 
 

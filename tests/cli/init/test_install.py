@@ -15,90 +15,8 @@ import time_machine
 
 import etcdpy
 from tests.cli.init.commands import ISOLATED, files_in, init, sourced
+from tests.cli.init.machine import append
 from tests.harness.ports import free_port
-from tools.mutants import switch
-
-SOURCES = Path(etcdpy.__file__).parents[1]
-MOUNTS = """
-for name in etc opt var; do
-    mkdir -p "$0/$name" "$0/work/$name"
-    mount -t overlay -o "lowerdir=/$name,upperdir=$0/$name,workdir=$0/work/$name" overlay /$name
-done
-umask 077
-exec "$@"
-"""
-_SYSTEMCTL = """#!/bin/sh
-[ "$1" = show ] && cat "$0.state" || echo "$*" >>"$0.log"
-"""
-
-
-class Machine:
-    """What is written to /etc, /opt and /var appears in `root`."""
-
-    def __init__(self, root):
-        self.root = root
-        self.settings = root / "etc/etcdpy.env"
-        (root / "opt/etcdpy/bin").mkdir(parents=True)
-        (root / "opt/etcdpy/bin/etcdpy").touch()
-        (root / "systemctl").write_text(_SYSTEMCTL)
-        (root / "systemctl").chmod(0o755)
-        self.set_service("active", "success")
-
-    def set_service(self, state, result, **others):
-        values = {"ActiveState": state, "Result": result, "StatusText": "waits for its peers"}
-        text = "".join(f"{name}={value}\n" for name, value in (values | others).items())
-        (self.root / "systemctl.state").write_text(text)
-
-    def enter(self):
-        return ["unshare", "--mount", "sh", "-ec", MOUNTS, self.root]
-
-    def run(self, *words):
-        environment = {
-            "PATH": f"{self.root}:/usr/bin:/bin",
-            "PYTHONPATH": str(SOURCES),
-            "HOME": "home",
-        }
-        if switch.VARIABLE in os.environ:  # or no mutant would reach the command
-            environment[switch.VARIABLE] = os.environ[switch.VARIABLE]
-        command = [*self.enter(), *words]
-        done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
-        return done.returncode, done.stdout + done.stderr
-
-    def install(self, *words, code=0, command="install"):
-        result = self.run(sys.executable, "-m", "etcdpy", command, *words)
-        assert result[0] == code, result
-        return result[1]
-
-    def uninstall(self, *words, code=0):
-        return self.install(*words, code=code, command="uninstall")
-
-    @property
-    def files(self):
-        return files_in(self.root / "etc")
-
-    @property
-    def is_enabled(self):
-        return re.findall(r"(en|dis)able", (self.root / "systemctl.log").read_text())[-1] == "en"
-
-    @property
-    def starts(self):
-        return (self.root / "systemctl.log").read_text().count("start")
-
-
-def skip_without_mounts(machine):
-    if os.geteuid() != 0 or os.path.exists("/etc/etcdpy.env") or machine.run("true")[0] != 0:
-        pytest.skip("needs root, overlay mounts and a machine without the service")
-
-
-@pytest.fixture
-def machine(tmp_path, monkeypatch):
-    monkeypatch.chdir(tmp_path)
-    machine = Machine(tmp_path / "root")
-    skip_without_mounts(machine)
-    (machine.root / "opt/backup").mkdir()
-    Path("backup").symlink_to(machine.root / "opt/backup")
-    init("prod", "db1", "--backup-url", "/opt/backup")
-    return machine
 
 
 def test_the_files_get_their_paths_owners_and_modes(machine):
@@ -398,10 +316,6 @@ def test_uninstall_deletes_neither_a_backup_nor_half_of_the_data(machine):
     machine.settings.write_text("ETCD_BACKUP_URL=/var/lib/etcdpy/backup\n")
     assert "also holds backup." in machine.uninstall("--delete-data")
     assert (state / "backup").exists()
-
-
-def append(path, line):
-    Path(path).write_text(f"{Path(path).read_text()}{line}\n")
 
 
 def test_a_later_uninstall_deletes_only_the_members_files_and_names_the_others(machine):

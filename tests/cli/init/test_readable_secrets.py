@@ -2,10 +2,6 @@
 
 import subprocess
 
-from tests.cli.init import test_install
-
-machine = test_install.machine
-
 
 def test_readable_secrets_get_a_warning_whose_remedy_works(machine):
     subprocess.run(["sh", "-ec", "cp -r prod/db1 'a b'; chmod -R a+rX 'a b'"], check=True)

@@ -13,7 +13,7 @@ import pytest
 from etcdpy.cli.init import variables
 from etcdpy.cli.init.permission import LEASE_ID
 from tests.cli.init.commands import init
-from tests.cli.init.test_install import MOUNTS, SOURCES, Machine, append, skip_without_mounts
+from tests.cli.init.machine import MOUNTS, SOURCES, Machine, append, skip_without_mounts
 from tests.harness.deadlines import LONG_DEADLINE_S
 from tests.harness.process import tied_to_parent, wait_until
 from tests.harness.releases import PREVIOUS, unpack_release
@@ -106,9 +106,9 @@ def change(line, *words):
     init("prod", *words)
 
 
-def start(*hosts, build="etcdpy", flags=""):
+def start(*hosts, build="etcdpy", flags="", settings=""):
     init("prod", *(host.name for host in hosts))
-    change("ETCD_BCRYPT_COST=4\nETCD_ELECTION_TIMEOUT=2000")
+    change(f"ETCD_BCRYPT_COST=4\nETCD_ELECTION_TIMEOUT=2000\n{settings}")
     for host in hosts:
         assert host.converge(flags, build).startswith("Started: the member is new")
     for host in hosts:
@@ -219,7 +219,21 @@ def test_a_single_member_restarts_only_with_the_flag_and_only_for_a_reason(hosts
     assert host.converge("--allow-downtime --dry-run") == "Dry run: Restarted."
     assert (host.files, host.starts) == before
     change("ETCD_DATA_DIR=/var/lib/etcdpy/other")
-    assert "the member starts empty" in host.refuses("--allow-downtime")
+    for _ in range(2):
+        assert "the member starts empty" in host.refuses("--allow-downtime")
+        host.install(f"prod/{host.name}")
+    change("ETCD_DATA_DIR=\nETCD_FORCE_NEW_CLUSTER=true")
+    assert "ETCD_FORCE_NEW_CLUSTER" in host.refuses("--allow-downtime")
+
+
+def test_a_full_cluster_gets_a_larger_quota_without_losing_its_protection(hosts):
+    first, second, third = start(*hosts, settings="ETCD_QUOTA_BACKEND_BYTES=50000")
+    first.etcdctl(f"put big {'x' * 45_000} || true")
+    first.etcdctl(f"put more {'x' * 45_000} 2>&1 | grep 'database space exceeded'")
+    change("ETCD_QUOTA_BACKEND_BYTES=")
+    assert first.converge() == SERVES
+    third.await_state("inactive", "stop")
+    assert "no quorum without it" in second.refuses()
 
 
 def test_a_prepared_member_stays_stopped_and_an_old_edit_is_named(hosts):
