@@ -248,7 +248,7 @@ class Client:
 
     def _explain_error(self, error: str) -> None:
         """Print the cause of a server's error, at most once per client."""
-        if not self._is_explained:
+        if not (self._is_explained or self.is_quiet):
             from etcdpy.cli.etcdctl.client import diagnostics
 
             endpoint, security = self.transport.balancer.current, self._security
