@@ -80,7 +80,7 @@ enter() {
     DEPLOY_RUN=$(mktemp -d -p "$P"); chmod 755 "$DEPLOY_RUN"; export DEPLOY_RUN DEPLOY_CGROUP
     mkdir "$DEPLOY_CGROUP" || { echo "$name: 0 of 1 checks hold (no cgroup)"; exit 1; }
     trap leave EXIT
-    timeout -s KILL "${LIMIT:-2400}" unshare -n -p -f --mount-proc --kill-child bash "$0" "$src"; exit
+    timeout --foreground -s KILL "${LIMIT:-2400}" unshare -n -p -f --mount-proc --kill-child bash "$0" "$src"; exit
   fi
   d=$DEPLOY_RUN; cd "$d"; SECONDS=0
   ip link set lo up; ip link add br0 type bridge; ip link set br0 up

@@ -14,7 +14,8 @@ openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=s3 -addext subjectAltName=IP
 "$src/.venv/bin/python" -P "$src/tests/deploy/mock_s3.py" 10.0.1.1 9000 s3.crt s3.key 2>s3.log &
 aws='AWS_ENDPOINT_URL=https://10.0.1.1:9000 AWS_CA_BUNDLE=/etc/s3.crt AWS_REGION=us-east-1 AWS_ACCESS_KEY_ID=mock AWS_SECRET_ACCESS_KEY=mock'
 aws+=' AWS_EC2_METADATA_DISABLED=true'
-for i in 1 2 3; do add_machine $i; on $i 'cat >/etc/s3.crt' <s3.crt; done
+# apt would spend most of its time on the lists of Debian.
+for i in 1 2 3; do add_machine $i; on $i 'cat >/etc/s3.crt; rm -f /var/lib/apt/lists/*Packages*' <s3.crt; done
 
 guide() { block "$1" "${2:-1}" guides/upgrade | sed "s/etcdpy-[0-9.]*-1/$package/g"; }
 settings="$login; set -a; . /etc/etcdpy.env"

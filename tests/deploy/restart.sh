@@ -66,7 +66,7 @@ ends() {
   echo "== $SECONDS s: $1: $output" >>output.log
   check "$1" "$(echo $(grep -oP '^(Nothing(?= to do:)|(Updated|Restarted|Started)(?=:))' <<<"$output") $code)" "$2"
 }
-says() { check "the output has the text" "$(grep -oFm1 -- "$1" <<<"$output" || echo "$output")" "$1"; }
+says() { check "the output has the text" "$([[ $output == *"$1"* ]] && echo "$1" || echo "$output")" "$1"; }
 each() { local i; echo $(for i in $(seq ${#init[@]}); do on $i "$1" 2>>errors.log; done); }
 processes() { each 'systemctl show -P MainPID etcdpy'; }
 state() { processes; each 'tar -c /etc/etcdpy* /etc/cron.d /etc/systemd/system --mtime @0 --sort name | cksum; realpath /opt/*'; }
@@ -171,7 +171,7 @@ section_forms() {
   provide 1 2 3
   for i in 1 2 3; do
     runs $i "an administrator" 'useradd -m admin; cp -r .ssh ~admin; chown -R admin: ~admin'
-    on $i 'cat >sudo.deb; dpkg -i sudo.deb; echo "admin ALL=(ALL) NOPASSWD: ALL" >/etc/sudoers.d/admin; rm -r .ssh' <"$P/sudo.deb" >>output.log
+    on $i 'cat >sudo.deb; dpkg -i sudo.deb; echo "admin ALL=(ALL) NOPASSWD: ALL" >/etc/sudoers.d/admin; rm -r .ssh' <"$P/sudo.deb" >>output.log 2>&1
   done
   ends "an installation with sudo" "Started Started Started 0" "etcdpy init prod $three $init_flags; $with_sudo"; serve
   set_to ETCD_SNAPSHOT_COUNT=5000
@@ -179,7 +179,7 @@ section_forms() {
 
   block_with $page 'hosts:' >workstation/etcdpy.yml
   local play="LC_ALL=C.UTF-8 ANSIBLE_HOME=$d/ansible ANSIBLE_PIPELINING=1 ANSIBLE_SSH_ARGS='-F $d/ssh_config -o ControlMaster=auto -o ControlPersist=30'"
-  play+=" $P/ansible/bin/ansible-playbook -v -i ${three// /,} etcdpy.yml"
+  play+=" ANSIBLE_SSH_CONTROL_PATH_DIR=$d $P/ansible/bin/ansible-playbook -v -i ${three// /,} etcdpy.yml"
   set_to ETCD_SNAPSHOT_COUNT=6000; on 3 'systemctl stop etcdpy'
   changes_nothing "the playbook, with a member down" 2 "$play"; says "no quorum without it"
   on 3 'systemctl start etcdpy'
