@@ -69,7 +69,10 @@ nav:
       - guides/back-up.md
       - guides/undo.md
       - guides/members.md
+      - guides/check.md
       - guides/observe.md
+      - guides/top.md
+      - guides/audit-log.md
       - guides/capacity.md
       - guides/upgrade.md
   - Runbooks:

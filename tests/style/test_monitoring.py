@@ -21,7 +21,7 @@ from tests.style.files import ROOT
 
 FAMILIES = {metric.name: metric for metric in METRICS}
 PAGE = ROOT / "docs/reference/metrics.md"
-GUIDE = ROOT / "docs/guides/observe.md"
+GUIDE = ROOT / "docs/guides/check.md"
 DASHBOARD = ROOT / "docs" / "monitoring" / "dashboard.json"
 
 #: What Prometheus adds for each target.

@@ -73,7 +73,7 @@ _REASONS = {
         "docs/start/production-cluster.md": ("make package",),
         "docs/guides/upgrade.md": ("apt-get install", "etcdpy init", "--restart ||", "--build"),
     },
-    "needs jq; tests/server/audit runs it": {"docs/guides/observe.md": ("as $key", "uniq -c")},
+    "needs jq; tests/server/audit runs it": {"docs/guides/audit-log.md": ("as $key", "uniq -c")},
     "tests/packaging tests it": {
         "docs/start/install.md": ("--no-deps",),
         "docs/guides/upgrade.md": ("pip install",),

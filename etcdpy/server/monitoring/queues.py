@@ -14,7 +14,7 @@ class Queue(Protocol):
         """Return the clients that wait."""
 
 
-#: Each name is a metric label and is explained in `docs/guides/observe.md`.
+#: Each name is a metric label and is explained in `docs/guides/top.md`.
 QUEUES: Final[dict[str, Callable[[MetricSources], list[Queue]]]] = {
     "handshakes": lambda m: [s.handshakes.waiting for s in m.servers.values() if s.handshakes],
     "input": lambda m: [server.read_budget.waiting for server in m.servers.values()],

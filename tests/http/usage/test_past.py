@@ -14,7 +14,7 @@ from etcdpy.pb.interval import KeyInterval
 
 START_MS = 1_800_000_000_000
 MINUTE_MS = 60_000
-#: The limit that docs/guides/observe.md states.
+#: The limit that docs/guides/top.md states.
 MEMORY_BYTES_MAX = 12_000_000
 ANN = Deleter(Client("user", b"ann", "v3"), "10.0.0.1")
 

@@ -54,7 +54,7 @@ def test_the_manuals_commands_find_who_deleted_a_key(server: Etcd, audited: Audi
     audited.send("GET", "/v2/keys/a?wait=maybe")
     audited.take()
     blocks = re.findall(
-        r"```sh\n(jq .*?)```", (ROOT / "docs/guides/observe.md").read_text(), re.DOTALL
+        r"```sh\n(jq .*?)```", (ROOT / "docs/guides/audit-log.md").read_text(), re.DOTALL
     )
     deletes, rejections = (
         subprocess.check_output(["sh", "-ec", block], cwd=audited.path.parent) for block in blocks

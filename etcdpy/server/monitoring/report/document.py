@@ -1,4 +1,4 @@
-"""Merges the members' samples into the JSON document that `docs/guides/observe.md` describes."""
+"""Merges the members' samples into the JSON document that `docs/guides/top.md` describes."""
 
 from collections.abc import Iterator, Sequence
 from typing import Any, Final

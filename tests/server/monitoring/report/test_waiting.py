@@ -57,5 +57,5 @@ def test_a_member_reports_its_queues(tmp_path: Path) -> None:
 
 
 def test_the_manual_explains_every_queue() -> None:
-    page = (ROOT / "docs/guides/observe.md").read_text()
+    page = (ROOT / "docs/guides/top.md").read_text()
     assert [name for name in QUEUES if f"\n| `{name}` |" not in page] == []
