@@ -126,3 +126,9 @@ class Condition:
             self.current = current
             for listener in self._listeners:
                 listener(current)
+
+
+def without_recovery(text: str) -> str:
+    """Cut the advice to run `etcdpy recover`, which would split a cluster that has a leader."""
+    start = text.replace(". Only", "; only").find("; only if the data of a majority")
+    return text if start < 0 else text[:start] + "."

@@ -20,6 +20,8 @@ CA_DAYS: Final = 3650
 _SKEW: Final = timedelta(days=1)
 #: When the alert on expiring certificates fires.
 _SOON: Final = timedelta(weeks=3)
+#: When `cluster status --check` warns of a CA.
+_CA_SOON: Final = timedelta(days=90)
 _SERVER_AUTH: Final = ExtendedKeyUsageOID.SERVER_AUTH
 
 
@@ -46,12 +48,14 @@ class Authority:
         self._end = self._issuer.certificate.not_valid_after_utc
         #: When the certificates end that are issued now.
         self.end = min(self._end, _validity(days).end) if days else self._end
+        ending = (
+            f"the CA in {path} ends on {self._end:%Y-%m-%d}, and no renewal lasts longer;"
+            f" replace it as {MANUAL}/runbooks/certificates.md#replace-the-ca says"
+        )
         if is_renewal and self._end < datetime.now(UTC) + _SOON:
-            raise ConfigError(
-                f"the CA in {path} ends on {self._end:%Y-%m-%d}, so its certificates would too;"
-                f" replace it as {MANUAL}/runbooks/certificates.md says"
-            )
-        #: The certificates that were left as they are, although they expire soon.
+            raise ConfigError(ending)
+        self.notes = [f"Warning: {ending}."] if self._end < datetime.now(UTC) + _CA_SOON else []
+        #: The certificates that were left as they are, although they expire soon and before the CA.
         self.expiring: list[Path] = []
 
     def certify(
@@ -69,7 +73,7 @@ class Authority:
                 *list_served_hosts(old)
             }
             if is_fit and not self._is_renewal:
-                if old.not_valid_after_utc < datetime.now(UTC) + _SOON:
+                if old.not_valid_after_utc < min(datetime.now(UTC) + _SOON, self._end):
                     self.expiring.append(path)
                 return
             for attribute in old.subject.get_attributes_for_oid(NameOID.COMMON_NAME):

@@ -88,6 +88,7 @@ def write_cluster(
     if authority.expiring:
         expiring = ", ".join(map(str, authority.expiring))
         changes.notes.append(f"Add --renew, because these expire within three weeks: {expiring}")
+    changes.notes.extend(authority.notes)
     return changes
 
 

@@ -6,6 +6,7 @@ import time
 from etcdpy.http.tls.pem import decode_authorities
 from etcdpy.http.tls.reloading import read
 from etcdpy.http.tls.settings import TlsError
+from etcdpy.http.tls.signatures import is_signed_by
 from etcdpy.http.tls.x509 import Certificate, parse_certificate
 
 
@@ -23,7 +24,9 @@ def read_expiries(cert_file: str, ca_file: str = "") -> dict[str, float]:
     expiries = {}
     if authorities:
         issuers = [one for one in authorities if any(one.subject == c.issuer for c in chain)]
-        expiries[ca_file] = max(one.not_after_s for one in issuers or authorities)
+        # A CA's successor often has the same name.
+        signers = [one for one in issuers if any(is_signed_by(c, one) for c in chain)]
+        expiries[ca_file] = max(one.not_after_s for one in signers or issuers or authorities)
     if chain:
         expiries[cert_file] = min(one.not_after_s for one in chain)
     return expiries

@@ -21,7 +21,9 @@ log = logging.getLogger("etcdpy.embed")
 _DAY_S = 86400
 #: A certificate is a problem this long before its end, but only in the last tenth of its life.
 WARNING_S = 30 * _DAY_S
+CA_WARNING_S = 90 * _DAY_S
 CRITICAL_S = 7 * _DAY_S
+_REPLACE = f"replace the CA, with all steps of {MANUAL}/runbooks/certificates.md#replace-the-ca"
 _RENEW = f"renew it, as with 'etcdpy init FOLDER --renew'; see {MANUAL}/runbooks/certificates.md"
 
 
@@ -56,12 +58,17 @@ class CertificateMonitor:
 
     def find_problems(self, name: str) -> Iterator[Problem]:
         """Yield the files of the member `name` that near their end, or would fail its restart."""
-        for path, expiry_s in self.expiries().items():
+        expiries = self.expiries()
+        ca_ends_s = {expiries.get(tls.settings.trusted_ca_file) for tls in self._all}
+        for path, expiry_s in expiries.items():
+            # A renewal gains nothing for a certificate that ends with its CA.
+            is_ca_end = expiry_s in ca_ends_s
+            notice_s, remedy = (CA_WARNING_S, _REPLACE) if is_ca_end else (WARNING_S, _RENEW)
             left_s = expiry_s - time.time()
-            if left_s < WARNING_S and left_s < _find_life_s(path, expiry_s) / 10:
+            if left_s < notice_s and left_s < _find_life_s(path, expiry_s) / 10:
                 cause = f"the certificate {path} of {name} {_describe_rest(left_s)}"
                 severity = CRITICAL if left_s < CRITICAL_S else WARNING
-                yield Problem(Name.CERTIFICATE, cause, _RENEW, severity)
+                yield Problem(Name.CERTIFICATE, cause, remedy, severity)
         for tls in self._all:
             if tls.error:
                 cause = f"{name} cannot load its certificates, and would not restart: {tls.error}"

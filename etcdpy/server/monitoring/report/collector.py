@@ -24,8 +24,10 @@ from etcdpy.server.monitoring.report.sample import Sample, decode_sample
 CACHE_S: Final = 0.5
 #: How long after the start of a request a report stops waiting for it.
 WAIT_S: Final = 0.3
-#: How long a request may take, and how long a late response remains usable.
+#: How long a request for a period may take, and the least time that a late response is usable.
 REQUEST_TIMEOUT_S: Final = 2.0
+#: How long other requests may take. No report waits for that, and a starved machine needs it.
+POLL_TIMEOUT_S: Final = 10.0
 #: More than a sample with full tables, the whole history and all deletions.
 SAMPLE_BYTES_MAX: Final = 2 << 20
 
@@ -47,7 +49,7 @@ class _Poll:
     outcome: Outcome = NO_RESPONSE  # of the last request that ended
     ended_s: float = float("-inf")
     history_count: int = 0  # what that request asked for
-    was_late: bool = False
+    took_s: float = 0.0
 
 
 class Collector:
@@ -55,7 +57,7 @@ class Collector:
 
     def __init__(self, transport: PeerTransport, tls: ClientTls | None) -> None:
         self._transport = transport
-        self._client = PeerClient(tls, REQUEST_TIMEOUT_S, is_kept_alive=True)
+        self._client = PeerClient(tls, POLL_TIMEOUT_S, is_kept_alive=True)
         self._loop = running_loop()
         self._polls: dict[int, _Poll] = {}  # by member ID
         self._is_stopped = False
@@ -73,7 +75,8 @@ class Collector:
         """Like `collect`, for a resolved period. This waits longer, because nothing is cached."""
         options = f"since={query.since_ms}&until={query.until_ms}&step={query.step_s}"
         peers = self._list_connected()
-        outcomes = await asyncio.gather(*(self._request(peer, options) for peer in peers))
+        requests = (self._request(peer, options, REQUEST_TIMEOUT_S) for peer in peers)
+        outcomes = await asyncio.gather(*requests)
         return {peer.member_id: outcome for peer, outcome in zip(peers, outcomes, strict=True)}
 
     def _list_connected(self) -> list[Peer]:
@@ -109,17 +112,17 @@ class Collector:
 
     def _outcome_of(self, poll: _Poll) -> Outcome:
         age_s = self._loop.time() - poll.ended_s
-        is_usable = age_s < (REQUEST_TIMEOUT_S if poll.was_late else CACHE_S)
+        is_usable = age_s < (REQUEST_TIMEOUT_S + poll.took_s if poll.took_s >= WAIT_S else CACHE_S)
         return poll.outcome if poll.task is None or is_usable else NO_RESPONSE
 
     async def _update(self, poll: _Poll, peer: Peer, history_count: int) -> None:
-        poll.outcome = await self._request(peer, f"history={history_count}")
+        poll.outcome = await self._request(peer, f"history={history_count}", POLL_TIMEOUT_S)
         poll.task, poll.ended_s, poll.history_count = None, self._loop.time(), history_count
-        poll.was_late = poll.ended_s - poll.started_s >= WAIT_S
+        poll.took_s = poll.ended_s - poll.started_s
 
-    async def _request(self, peer: Peer, options: str) -> Outcome:
+    async def _request(self, peer: Peer, options: str, timeout_s: float) -> Outcome:
         try:
-            async with asyncio.timeout(REQUEST_TIMEOUT_S):
+            async with asyncio.timeout(timeout_s):
                 return await self._fetch(peer, options)
         except TimeoutError:
             return NO_RESPONSE

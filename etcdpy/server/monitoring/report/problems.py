@@ -10,7 +10,7 @@ from etcdpy.server.monitoring.reasons import names_of
 from etcdpy.server.monitoring.report.collector import UNREACHABLE
 from etcdpy.server.monitoring.report.display import display_text
 from etcdpy.server.monitoring.report.sample import Sample
-from etcdpy.server.monitoring.report.situation import MemberState, Part, Situation
+from etcdpy.server.monitoring.report.situation import MemberState, Part, Situation, has_leader
 
 _WORKING: Final = (MemberState.VOTING, MemberState.LEARNING, MemberState.STANDBY)
 _NOT_VOTING: Final = (State.SUSPENDED, State.REJECTED, State.STUCK, State.STALLED, State.NO_QUORUM)
@@ -21,7 +21,7 @@ def check_members(
 ) -> Iterator[Problem]:
     """Yield what is missing, even while the cluster repairs it. `situation` has the remedies."""
     voters = [part for part in parts if not part.member.is_learner]
-    if sum(_may_vote(part, leader) for part in voters) < majority(len(voters)):
+    if sum(_may_vote(part, parts) for part in voters) < majority(len(voters)):
         yield Problem(Name.QUORUM, "the cluster has no quorum", severity=CRITICAL)
     elif leader is None:
         yield Problem(Name.QUORUM, "no member that responded is the leader")
@@ -41,11 +41,11 @@ def check_members(
         yield Problem(Name.MEMBER, f"{name} waits to join: {joiner['reason']}")
 
 
-def _may_vote(part: Part, leader: Sample | None) -> bool:
+def _may_vote(part: Part, parts: Sequence[Part]) -> bool:
     if isinstance(part.outcome, Sample):
         return part.trouble.state not in _NOT_VOTING
     # It may only be slow, because a leader without a quorum steps down.
-    return leader is not None and part.outcome != UNREACHABLE
+    return has_leader(parts) and part.outcome != UNREACHABLE
 
 
 def list_reported(parts: Sequence[Part]) -> Iterator[Problem]:

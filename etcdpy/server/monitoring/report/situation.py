@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from enum import StrEnum
 from typing import Any, Final, NamedTuple
 
-from etcdpy.base.condition import State
+from etcdpy.base.condition import State, without_recovery
 from etcdpy.base.problems import CRITICAL, Name, Problem
 from etcdpy.cluster.peers.protocol import Cause
 from etcdpy.consensus.quorum import majority
@@ -22,6 +22,7 @@ from etcdpy.tree.stored_membership import Member
 #: Replaces the reason of a joiner that is not a member yet, whose address no API would show.
 HIDDEN_REASON: Final = "only a root user can see who it is and why it waits"
 
+_LATE: Final = "{} is connected but slow: check its machine's load, or raise --command-timeout."
 #: `_advise` covers these conditions, also for releases that send none.
 _ADVISED_BY_STATE: Final = (State.SUSPENDED, State.DIVERGED)
 #: The problem that a member's condition is, unless it is a warning about that member.
@@ -78,6 +79,11 @@ class Situation(NamedTuple):
         return [one.remedy for one in self.remedies]
 
 
+def has_leader(parts: Sequence[Part]) -> bool:
+    """Return whether any member knows a leader, whose own sample may be late."""
+    return any(isinstance(one.outcome, Sample) and one.outcome.state.leader_id for one in parts)
+
+
 def describe_situation(
     parts: Sequence[Part], leader: Sample | None, size: int, *, is_operator: bool
 ) -> Situation:
@@ -91,11 +97,14 @@ def describe_situation(
     # A member that is rejected itself sees the same failures on all of its peers.
     if any(sample.trouble.state == State.REJECTED for sample in samples):
         parts = [part._replace(dial_failure=None) for part in parts]
-    states, rows = {}, {}
+    states, rows, late = {}, {}, []
     for part in parts:
         member = part.member
         own = [joiners.pop(url) for url in member.peer_urls if url in joiners]
         state, detail = _explain(part, waits.get(member.id, ""), own, is_full=is_full)
+        if state is MemberState.DOWN and part.outcome == NO_RESPONSE and has_leader(parts):
+            state = MemberState.UNKNOWN
+            late.append(Problem(Name.MEMBER, "", _LATE.format(_name(member))))
         if state is MemberState.DOWN and part.dial_failure and is_operator:
             detail += f" ({part.dial_failure[1]})"
         states[member] = state
@@ -105,7 +114,9 @@ def describe_situation(
             "detail": display_text(detail),
         }
     strangers = [_describe_joiner(one, is_operator=is_operator) for one in joiners.values()]
-    advice = _merge_advice(parts, states, size)
+    advice = _merge_advice(parts, states, size) + late
+    if has_leader(parts):
+        advice = [one._replace(remedy=without_recovery(one.remedy)) for one in advice]
     for member, outcome, _ in parts:
         if isinstance(outcome, Sample) and outcome.old_files.advice:
             text = f"{_name(member)}: {outcome.old_files.advice}."

@@ -18,7 +18,7 @@ BODY = encode_sample(sample())
 @pytest.fixture(autouse=True)
 def long_timeouts(monkeypatch):
     """Prevent timeouts and cache expiry, unless a test overrides them."""
-    for name in ("WAIT_S", "CACHE_S", "REQUEST_TIMEOUT_S"):
+    for name in ("WAIT_S", "CACHE_S", "REQUEST_TIMEOUT_S", "POLL_TIMEOUT_S"):
         monkeypatch.setattr(collector, name, 30.0)
 
 

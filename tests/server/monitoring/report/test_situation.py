@@ -65,7 +65,7 @@ def test_each_standby_covers_one_silent_voter():
 def test_without_a_quorum_no_member_is_to_be_removed():
     (advice,) = explain(part(3, UNREACHABLE), part(4, UNREACHABLE)).advice
     assert "start or reconnect m3, m4" in advice
-    assert "etcdpy recover" in advice
+    assert "etcdpy recover" not in advice  # the leader has not stepped down yet
 
 
 def test_a_joiner_is_shown_once_with_the_reason_of_the_leader():

@@ -6,6 +6,7 @@ from contextlib import closing
 from typing import Final
 
 from etcdpy.base.go.gotext import go_value
+from etcdpy.base.manual import MANUAL
 from etcdpy.base.problems import CRITICAL, UNKNOWN, WARNING, Name, Problem, merge_problems
 from etcdpy.base.system.daemon_threads import DaemonThreads
 from etcdpy.cli.etcdctl.client.connection import Client
@@ -16,11 +17,13 @@ from etcdpy.cli.etcdctl.commands.top.table import safe_text
 from etcdpy.cli.etcdctl.commands.top.view import rows_of
 from etcdpy.cli.etcdctl.errors import ArgumentsError, CtlError
 from etcdpy.cli.etcdctl.invocation import Invocation
+from etcdpy.http.grpc.endpoints import usable_endpoints
 
 _EXIT_CODES: Final = {"ok": 0, WARNING: 1, CRITICAL: 2, UNKNOWN: 3}
-#: An election, or a member that responds late, passes within these further attempts.
+#: An election passes within these further attempts. Those that find a member late do not count.
 _REPEAT_COUNT: Final = 2
 _PAUSE_S: Final = 1.0
+_SLOW: Final = f"check the disks and the load; see {MANUAL}/runbooks/slow-disk.md"
 
 
 def check(invocation: Invocation) -> int:
@@ -35,7 +38,7 @@ def check(invocation: Invocation) -> int:
             raise ArgumentsError(
                 f"--accept takes {', '.join(Name)}, but not {go_value(min(wrong))}"
             )
-        found = merge_problems(find_problems(_Survey(invocation).run()))
+        found = merge_problems(_Survey(invocation).run())
     except CtlError as error:
         found = [Problem("usage", safe_text(str(error)), severity=UNKNOWN)]
     problems = [one for one in found if one.name not in accepted or one.severity != WARNING]
@@ -58,19 +61,24 @@ class _Survey:
         self._v2_login = invocation.v2_login  # which may prompt for a password
         self._deadline_s = time.monotonic() + invocation.timeout_s
         self._outcomes: dict[str, Outcome] = {}
+        self._own: dict[str, Problem] = {}  # what no report shows, by endpoint
 
-    def run(self) -> dict[str, Outcome]:
+    def run(self) -> list[Problem]:
         """Return within `--command-timeout`, whatever the endpoints do. Raises: CtlError."""
         urls = [url.strip() for url in self._invocation.endpoints if url.strip()] or [""]
         clients = {url: self._invocation.client_for([url]) for url in urls}
         for url in urls:
-            self._fail(url, "no response within --command-timeout")
+            if usable_endpoints([url]):
+                self._fail(url, "no response within --command-timeout")
+            else:
+                cause = safe_text(f"{url}: {find_failure(url, None, has_tls=False)}")
+                self._own[url] = Problem("usage", cause, severity=UNKNOWN)
         threads = DaemonThreads("check", len(clients))
-        asked = [threads.submit(self._ask, *one) for one in clients.items()]
+        asked = [threads.submit(self._ask, url, clients[url]) for url in self._outcomes]
         threads.shutdown(wait=False)
         for done in wait(asked, max(0.0, self._deadline_s - time.monotonic())).done:
             done.result()
-        return dict(self._outcomes)
+        return [*find_problems(dict(self._outcomes)), *self._own.values()]
 
     def _fail(self, url: str, reason: str, severity: str = WARNING) -> None:
         self._outcomes[url] = Problem("endpoint", safe_text(f"{url}: {reason}"), "", severity)
@@ -80,17 +88,24 @@ class _Survey:
         client.is_quiet, client.timeout_s = True, self._invocation.timeout_s / 2
         is_required = bool(self._invocation.options.text("v2-user"))
         source = ReportSource(client, self._v2_login, is_v2_required=is_required)
+        count = 0
         with closing(client):
-            for _ in range(1 + _REPEAT_COUNT):
+            while count <= _REPEAT_COUNT:
                 if self._attempt(url, client, source) or time.monotonic() > self._deadline_s:
                     return
+                rows = (
+                    rows_of(last, "members")
+                    if isinstance(last := self._outcomes[url], dict)
+                    else []
+                )
+                count += all(row.get("error") != "not responding" for row in rows)
                 time.sleep(_PAUSE_S)
 
     def _attempt(self, url: str, client: Client, source: ReportSource) -> bool:
         """Return whether another attempt would add nothing."""
         has_tls, tls, *_ = self._invocation.security
         try:
-            if isinstance(self._outcomes[url], Problem):
+            if is_first := isinstance(self._outcomes[url], Problem):
                 # A member that is not ready lets the requests wait, but gives its reason here.
                 if reason := find_condition(url, tls, has_tls=has_tls):
                     self._fail(url, reason)
@@ -99,6 +114,14 @@ class _Survey:
                     return False
                 source.connect()
             report = self._outcomes[url] = source.fetch(1, "")
+            has_leader = any(row.get("leader") for row in rows_of(report, "members"))
+            if is_first and has_leader and client.transport.credentials.needs_login:
+                cause = safe_text(f"logins stall at {url}, so writes may too")
+                self._own[url] = Problem(Name.OVERLOAD, cause, _SLOW)
+            if url in self._own:
+                if has_leader:
+                    client.connect()  # succeeds if an election was the reason
+                del self._own[url]
         except CtlError as error:
             if not is_transient(error):
                 self._fail(url, str(error), UNKNOWN)

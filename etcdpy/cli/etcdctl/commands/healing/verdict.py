@@ -5,6 +5,7 @@ The members find the problems. This module only compares the endpoints.
 
 from collections.abc import Iterator, Mapping
 
+from etcdpy.base.condition import without_recovery
 from etcdpy.base.problems import CRITICAL, SEVERITIES, SPLIT_REMEDY, UNKNOWN, WARNING, Name, Problem
 from etcdpy.cli.etcdctl.commands.top.source import Document
 from etcdpy.cli.etcdctl.commands.top.view import advice_of, describe_alarm, rows_of, text_of
@@ -17,6 +18,8 @@ def find_problems(outcomes: Mapping[str, Outcome]) -> Iterator[Problem]:
     """Yield the problems that the endpoints' outcomes show."""
     reports = {url: one for url, one in outcomes.items() if isinstance(one, dict)}
     failures = [one for one in outcomes.values() if isinstance(one, Problem)]
+    if any(map(_has_leader, reports.values())):
+        failures = [one._replace(cause=without_recovery(one.cause)) for one in failures]
     clusters: list[list[str]] = []  # of endpoints, the best informed first
     for url in sorted(reports, key=lambda url: _knowledge(reports[url]), reverse=True):
         if same := [one for one in clusters if _is_one_cluster(reports[one[0]], reports[url])]:
@@ -31,7 +34,7 @@ def find_problems(outcomes: Mapping[str, Outcome]) -> Iterator[Problem]:
         yield from _read_problems(reports[clusters[0][0]])
     elif rejections := [one for one in failures if one.severity == UNKNOWN]:
         failures = rejections  # a mere warning would suggest that the cluster has been seen
-    else:
+    elif failures:
         yield failures[0]._replace(cause="no endpoint serves", severity=CRITICAL)
     yield from failures
 
