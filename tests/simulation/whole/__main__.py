@@ -61,6 +61,7 @@ def _parse_arguments() -> argparse.Namespace:
     parser.add_argument("--seeds", type=int, help="how many seeds, and at most as many cases")
     parser.add_argument("--first", type=int, default=0, help="the first of them")
     parser.add_argument("--clocks", action="store_true", help="only seeds with clock faults")
+    parser.add_argument("--lasting", action="store_true", help="faults that last ten minutes")
     parser.add_argument("--enumerate", action="store_true", help="run the cases, between seeds")
     parser.add_argument("--time", type=float, default=float("inf"), help="start no run after it")
     parser.add_argument("--processes", type=int, default=1, help="how many runs at a time")
@@ -81,13 +82,15 @@ def _list_names(options: argparse.Namespace):
         seeds = filter(runner.has_clock_faults, seeds)
     if options.seeds is not None or options.time == float("inf"):
         seeds = islice(seeds, options.seeds or (0 if cases else 20))
+    if options.lasting:
+        return (f"lasting-{seed}" for seed in seeds)
     return filter(None, chain.from_iterable(zip_longest(map(str, seeds), cases)))
 
 
 def _report(results: list[runner.Result], took_s: float) -> None:
     counts = sum((Counter(result.counts) for result in results), Counter())
     failed = [result.name for result in results if result.violation]
-    seed_count = sum(result.name.isdigit() for result in results)
+    seed_count = sum(result.name.removeprefix("lasting-").isdigit() for result in results)
     virtual_s, cpu_s = (sum(getattr(one, f) for one in results) for f in ("virtual_s", "cpu_s"))
     print(", ".join(f"{act}: {number}" for act, number in sorted(counts.items())))
     print(

@@ -2,7 +2,7 @@
 
 import asyncio
 
-from tests.simulation.whole import faults, operator, product
+from tests.simulation.whole import faults, lasting, operator, product
 from tests.simulation.whole.scenarios import create_cluster, finish, force_new_cluster
 from tests.simulation.whole.status_check import expect_check
 from tests.simulation.whole.world import Mode, World
@@ -29,6 +29,14 @@ async def the_check_reports_a_disk_that_fills_or_stalls(seed: int) -> World:
         await expect_check(world, "warning member: m1")
     await finish(world)
     return world
+
+
+async def the_check_is_true_while_all_syncs_take_seconds(seed: int) -> World:
+    return await lasting.run_seed(seed, lasting.syncs_of_seconds, 3)
+
+
+async def the_check_is_true_while_the_leader_lacks_the_share(seed: int) -> World:
+    return await lasting.run_seed(seed, lasting.unmounted_share, 1)
 
 
 async def the_check_reports_scarce_memory(seed: int) -> World:

@@ -3,7 +3,7 @@
 import time
 from importlib import import_module
 
-from tests.simulation.whole.system.kernel import KERNEL
+from tests.simulation.whole.system.kernel import KERNEL, current_process
 
 URL = "/backup"
 REQUEST_S = (1e-3, 2e-2)
@@ -15,8 +15,13 @@ class Bucket:
     url = URL
 
     def __init__(self):
-        self.objects: dict[str, tuple[bytes, float]] = {}  # with the time of the write
+        self._shared: dict[str, tuple[bytes, float]] = {}  # with the time of the write
+        self.local: dict[str, dict] = {}  # what a machine sees instead, if it lacks the mount
         self.is_reachable = True
+
+    @property
+    def objects(self) -> dict[str, tuple[bytes, float]]:
+        return self.local.get(current_process().machine.name, self._shared)
 
     def _request(self) -> None:
         KERNEL.sleep(KERNEL.random.uniform(*REQUEST_S))

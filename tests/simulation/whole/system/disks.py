@@ -29,6 +29,7 @@ class Disk(SimulatedFiles):
 
     def repair(self) -> None:
         self.is_stalled = False  # syncs hang
+        self.sync_s = SYNC_S
         self.slowness = 1  # multiplies the duration of a sync
         self.capacity_bytes = CAPACITY_BYTES
 
@@ -71,7 +72,7 @@ class Disk(SimulatedFiles):
         return self.free_bytes
 
     def wait_for_sync(self) -> None:
-        KERNEL.sleep(KERNEL.random.uniform(*SYNC_S) * self.slowness)
+        KERNEL.sleep(KERNEL.random.uniform(*self.sync_s) * self.slowness)
         while self.is_stalled:
             KERNEL.sleep(0.1)
 
