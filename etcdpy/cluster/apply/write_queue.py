@@ -22,6 +22,8 @@ SMALL_BYTES_MAX: Final = 16 * 1024
 _WAITING_SHARE: Final = 0.75
 #: After this time without progress, one more write is proposed.
 _STALL_S: Final = 0.5
+#: A proposal is late this long before its timeout, which is after two election timeouts.
+_LATE_S: Final = 5.0
 
 
 class Write(Protocol):
@@ -68,6 +70,9 @@ class WriteQueue:
         self._measured_bytes = 1  # `applier.proposed_bytes` with the write that is being timed
         self._was_full = False  # when that write was proposed
         self._moved_s = 0.0  # when a write last left the queue, or entered the empty one
+        #: The first and the last time at which a proposal was late, since one was last in time.
+        self.late_s: tuple[float, float] | None = None
+        self._late_bytes = 0  # `applier.proposed_bytes` at that last time
 
     def has_room_for(self, command: Any) -> bool:
         """Return whether a client's command need not wait."""
@@ -135,9 +140,14 @@ class WriteQueue:
     def tick(self) -> None:
         """Reject the writes that cannot wait any longer, and use the room of expired proposals."""
         self.is_active = True
+        applier, now_s = self._applier, self._now_s()
+        if applier.find_due(now_s + _LATE_S) and not applier.is_entry_in_progress:
+            self.late_s = self.late_s[0] if self.late_s else now_s, now_s
+            self._late_bytes = applier.proposed_bytes
+        elif applier.applied_bytes > self._late_bytes:
+            self.late_s = None
         if not self.waiting_count:
             return
-        now_s = self._now_s()
         for queued in self.waiting.pop_while(lambda one: one[2] < now_s or one[0].is_abandoned()):
             self._reject(self._dequeue(queued))
         # Forwarded proposals can be lost. The result of a later one then frees their room.

@@ -9,6 +9,7 @@ import time
 from collections.abc import Iterator
 from typing import Final
 
+from etcdpy.base.condition import SOUND, State
 from etcdpy.base.go.durations import NS_PER_S, format_duration
 from etcdpy.base.loops import running_loop
 from etcdpy.base.manual import MANUAL
@@ -45,6 +46,7 @@ class ProblemRules:
         self._secret_paths = [*filter(os.path.isfile, paths)]  # a pipe is read only once
         self._began_s: dict[str, float] = {}  # of the states that the last `find` saw
         self._previous_s: dict[str, float] = {}
+        sources.writes.late_s = None  # the start may have waited for a quorum
 
     def find(self) -> Iterator[Problem]:
         """Yield the current problems."""
@@ -54,6 +56,7 @@ class ProblemRules:
         yield from self._check_peers(names)
         yield from self._check_flags(names)
         yield from self._check_clocks(names)
+        yield from self._check_writes()
         yield from self._check_backup()
         yield from self._check_space()
         yield from self._check_files()
@@ -109,6 +112,16 @@ class ProblemRules:
                 off = format_duration(round(off_ns / NS_PER_S) * NS_PER_S)
                 cause = f"the clock of {names[member_id]} differs from the others by {off}"
                 yield Problem(Name.CLOCK, cause, "repair the time synchronisation (NTP)")
+
+    def _check_writes(self) -> Iterator[Problem]:
+        writes, state = self._sources.writes, self._sources.condition.current.state
+        if state not in (*SOUND, State.BACKUP_FAILING) and self._has_lasted("outage", BRIEF_S / 2):
+            writes.late_s = None  # the condition is reported instead, and ends without a write
+        first_s, last_s = writes.late_s or (0.0, 0.0)
+        # It outlasts cron's interval, but must end, because the clients may have moved elsewhere.
+        if last_s - first_s >= BRIEF_S and running_loop().time() - last_s < _HOUR_S / 4:
+            cause = f"writes through {self._name} keep timing out or taking too long"
+            yield Problem(Name.OVERLOAD, cause, _see("slow-disk"))
 
     def _check_backup(self) -> Iterator[Problem]:
         if (shipper := self._sources.shipper) is None:

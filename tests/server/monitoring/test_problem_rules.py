@@ -42,6 +42,7 @@ SOUND = {
     "healer.advice": "",
     "applier.pending_count": 1000,
     "descriptor_count": 0,
+    "condition.current.state": "serving",
 }
 
 
