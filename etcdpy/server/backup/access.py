@@ -3,6 +3,7 @@
 import asyncio
 import logging
 import secrets
+from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Final
@@ -11,6 +12,7 @@ from etcdpy.base.loops import sleep
 from etcdpy.base.tasks import spawn_restarting
 from etcdpy.server.backup import objects
 from etcdpy.server.backup.archive import Archive, DamagedObjectError
+from etcdpy.server.backup.shipping.resuming import find_tip
 from etcdpy.server.backup.shipping.worker import Worker
 from etcdpy.server.backup.target import BackupError, MissingObjectError
 
@@ -22,6 +24,8 @@ RETRY_S: Final = 15.0
 INTERVAL_S: Final = 300.0
 #: A request to S3 fails sooner, but one to a hung network file system never returns.
 TIMEOUT_S: Final = 90.0
+#: The time in which an entry must appear in the backup. NFS caches a listing for up to a minute.
+ARRIVAL_S: Final = 120
 
 
 class AccessCheck:
@@ -31,6 +35,8 @@ class AccessCheck:
         """`find_timeline` returns an empty string while this member ships, or there is none."""
         #: None until there is a result, and while the member ships.
         self.is_accessible: bool | None = None
+        self.is_behind = False  # whether the target lacked entries that should have arrived
+        self.applied = deque([0], ARRIVAL_S)  # the owner adds the applied index once a second
         self._archive = archive
         self._find_timeline = find_timeline
         self._prunes = prunes
@@ -56,13 +62,13 @@ class AccessCheck:
             await sleep(delay_s)
             delay_s = RETRY_S
             if not (timeline := self._find_timeline()):
-                self.is_accessible, has_failed = None, False
+                self.is_accessible, self.is_behind, has_failed = None, False, False
                 continue
             problem = await self._find_problem(timeline)
             if not problem:
                 if self.is_accessible is False:
                     log.info("this member can use the backup at %s again", url)
-                self.is_accessible, delay_s = True, INTERVAL_S
+                self.is_accessible, delay_s = True, RETRY_S if self.is_behind else INTERVAL_S
             elif has_failed:  # a single failure can be a timeline that is just beginning
                 self.is_accessible = False
                 log.warning("this member could not continue the backup as the leader: %s", problem)
@@ -71,15 +77,15 @@ class AccessCheck:
     async def _find_problem(self, timeline: str) -> str:
         try:
             async with asyncio.timeout(TIMEOUT_S):
-                await self._worker.run(self._test, timeline)
+                self.is_behind = await self._worker.run(self._test, timeline, self.applied[0])
         except TimeoutError:
             return f"{self._archive.target.url} does not respond"
         except BackupError as error:
             return str(error)
         return ""
 
-    def _test(self, timeline: str) -> None:
-        """Block, and raise BackupError. Nothing is written unless the timeline is there."""
+    def _test(self, timeline: str, index: int) -> bool:
+        """Return whether the timeline ends before `index`. Blocking. Raises: BackupError."""
         archive, target = self._archive, self._archive.target
         if checkpoints := archive.list_checkpoints(timeline):
             with suppress(DamagedObjectError, MissingObjectError):  # all members would meet these
@@ -89,9 +95,13 @@ class AccessCheck:
                 f"{target.url} lacks the cluster's timeline {timeline}: check that all members have"
                 " the same --backup-url, and that a directory is shared and mounted"
             )
-        if self._needs_write:
+        if self._needs_write:  # only now, so that a bare mount point stays empty
             name = f"{timeline}/{self._name}"
             target.put(name, b"This object tests write access, and can be removed.\n")
             if self._prunes:
                 target.delete([name])
             self._needs_write = self._prunes
+        if not checkpoints or checkpoints[-1].log_index >= index:
+            return False
+        segment = find_tip(archive, timeline, index).segment
+        return segment is None or segment.last < index

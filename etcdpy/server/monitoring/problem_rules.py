@@ -130,12 +130,19 @@ class ProblemRules:
         if shipper.has_other_key:
             cause = f"the backup did not begin with the --backup-key-file of {self._name}"
             yield Problem(Name.BACKUP, cause, remedy)
+        if (wipe := shipper.counters.wipe) and running_loop().time() - wipe[0] < _HOUR_S:
+            cause = f"{status.url} has lost its history, or was not mounted on {self._name}"
+            yield Problem(Name.BACKUP, cause, remedy)
         if not status.is_shipping:
             if shipper.access.is_accessible is False:
                 cause = f"{self._name} cannot use {status.url}, and would fail to ship the backup"
                 yield Problem(
                     Name.BACKUP, cause, f"check that it is mounted or reachable; {remedy}"
                 )
+            elif shipper.access.is_behind:
+                cause = f"recent writes do not reach {status.url} as {self._name} sees it"
+                advice = "check that the leader has mounted the same share, and can write to it"
+                yield Problem(Name.BACKUP, cause, f"{advice}; {remedy}")
             return
         if (behind_s := max(status.lag_s, shipper.failing_s)) > BRIEF_S:
             cause = f"the backup is failing or behind, by {behind_s // 60:.0f} min"

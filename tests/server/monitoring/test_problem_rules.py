@@ -29,6 +29,7 @@ SOUND = {
     "shipper.has_other_key": False,
     "shipper.status": lambda: Mock(is_shipping=True, lag_s=60),
     "shipper.failing_s": 0,
+    "shipper.counters.wipe": None,
     "shipper.counters.verified_ms": time.time() * 1000,
     "quota": Mock(keys_max=0, bytes_max=0),
     "keys_size.in_use": 80,

@@ -83,6 +83,8 @@ class Checkpointer:
                 " uploading a new one"
             )
             progress.note_loss()
+            if not found.newest_index:
+                context.counters.wipe = running_loop().time(), log_end
         if mark != progress.checkpoint:
             progress.set_checkpoint(mark)
         if mark is not None and found.missing_index > progress.log_start:

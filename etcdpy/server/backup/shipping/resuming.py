@@ -12,6 +12,7 @@ from contextlib import suppress
 from typing import Final, NamedTuple, TypeVar
 
 from etcdpy.base.errors import FatalError
+from etcdpy.base.loops import running_loop
 from etcdpy.server.backup import objects
 from etcdpy.server.backup.archive import Archive, DamagedObjectError, KeyMismatchError
 from etcdpy.server.backup.objects import CheckpointInfo, Segment, SegmentInfo
@@ -26,6 +27,8 @@ log = logging.getLogger("etcdpy.backup")
 
 #: The search for the newest object lists this many times more of the log with each attempt.
 _SEARCH_FACTOR: Final = 16
+#: A younger timeline without a checkpoint has probably never had one.
+_YOUNG_MS: Final = 3600_000
 
 _T = TypeVar("_T")
 
@@ -69,12 +72,15 @@ async def resume(context: Context, term: int) -> Progress:
         conflict = await _find_conflict(context, tip)
         if not conflict:
             await _record_lineage(context, timeline)
+            progress = _progress_at(context, timeline, tip)
             if tip.checkpoint is None:
                 context.note_damage(
                     f"timeline {timeline} has no checkpoint; uploading one. Check that the target"
                     " is mounted, and that it is the same for all members"
                 )
-            return _progress_at(context, timeline, tip)
+                if timeline < objects.new_timeline_id(context.now_ms() - _YOUNG_MS, b""):
+                    context.counters.wipe = running_loop().time(), progress.log_end.log_index
+            return progress
         log.warning("cannot continue backup timeline %s, because %s", timeline, conflict)
     return _progress_at(context, await _begin_timeline(context, term), Tip(None, None))
 

@@ -16,7 +16,7 @@ from etcdpy.server.backup.shipping.progress import Progress
 from etcdpy.server.backup.shipping.pruning import Pruner
 from etcdpy.server.backup.shipping.resuming import resume
 from etcdpy.server.backup.shipping.segments import SegmentShipper
-from etcdpy.server.backup.shipping.verifying import Verifier
+from etcdpy.server.backup.shipping.verifying import PAUSE_MIN_S, Verifier
 
 log = logging.getLogger("etcdpy.backup")
 
@@ -190,6 +190,10 @@ class Session:
                 " target had been wiped or mounted anew; uploading a new one"
             )
             progress.note_loss()
+            if not listed:
+                context.counters.wipe = running_loop().time(), progress.log_end.log_index
+        if listed and (wipe := context.counters.wipe) and listed[0].log_index < wipe[1]:
+            context.counters.wipe = None
 
     async def _verify_and_prune(self, progress: Progress) -> None:
         context, loop = self._context, running_loop()
@@ -197,11 +201,13 @@ class Session:
         pruner = Pruner(context, progress, verifier, self.term)
         interval_s = context.limit_interval_s(UPKEEP_INTERVAL_S)
         verify_s, prune_s = 0.0, loop.time() + min(interval_s, FIRST_PRUNING_S)
+        retry_s = PAUSE_MIN_S
         while True:
-            if loop.time() >= verify_s and not progress.needs_checkpoint:
+            if (loop.time() >= verify_s or verifier.is_outdated) and not progress.needs_checkpoint:
                 await self._attempt("verify", verifier.verify_newest)
                 pause_s = verifier.take_pause_s()
-                pause_s = pause_s if verifier.has_passed else min(pause_s, REVERIFY_S)
+                pause_s = pause_s if verifier.has_passed else min(pause_s, retry_s)
+                retry_s = PAUSE_MIN_S if verifier.has_passed else min(2 * retry_s, REVERIFY_S)
                 verify_s = loop.time() + pause_s
             # Also while checkpoints fail, because the target may be full.
             if loop.time() >= prune_s and context.retention_s:

@@ -75,6 +75,7 @@ class Shipper:
                 async with asyncio.timeout(FIRST_SNAPSHOT_S):
                     await take_snapshot(context, 1)
         self.access.start()
+        self._timers.repeat(1.0, lambda: self.access.applied.append(context.replica.status.applied))
         self._timers.repeat(MARK_INTERVAL_S, self._tick)
         self._tick()
 

@@ -32,6 +32,13 @@ class Verifier:
         self.has_passed = False  # whether the last call of `verify_newest` verified everything
         self._read_bytes = 0  # since the last call of `take_pause_s`
 
+    @property
+    def is_outdated(self) -> bool:
+        """Whether the verified state is old and the target has a current one, after an outage."""
+        context, log_end = self._context, self._progress.log_end.log_index
+        is_old = context.now_ms() - context.counters.verified_ms > PAUSE_MAX_S * 1000
+        return self.has_passed and is_old and context.age_s_after(log_end) < PAUSE_MIN_S
+
     def take_pause_s(self) -> float:
         """Return the pause that makes up for what has been read since the previous call."""
         pause_s, self._read_bytes = self._read_bytes / AVERAGE_BYTES_PER_S, 0
