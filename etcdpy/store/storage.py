@@ -10,6 +10,7 @@ locations of older ones, which any thread can load through `reader`.
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
+from itertools import pairwise
 from sys import maxsize
 from typing import NamedTuple
 
@@ -252,6 +253,21 @@ class Storage:
     def segment_paths(self) -> list[str]:
         """Return the paths of the WAL's segments, the oldest first. Any thread may call this."""
         return [segment.path for segment in self._wal.segments[:]]
+
+    def find_lost_file(self) -> OSError | None:
+        """Return why the newest snapshot or the log after it cannot be opened. Blocking."""
+        meta, segments = self._snapshot_meta, self._wal.segments[:]
+        paths = [a.path for a, b in pairwise(segments) if b.header.last_index > meta.index]
+        paths += [segments[-1].path, *([self.snapshots.path_of(meta)] if meta.index else [])]
+        try:
+            for path in paths:
+                self._files.close(self._files.open(path))
+        except OSError as error:
+            # A new snapshot or segment lets the writer thread purge these files meanwhile.
+            is_needed = meta is self._snapshot_meta and segments[-1] is self._wal.segments[-1]
+            if is_needed and isinstance(error, FileNotFoundError | PermissionError):
+                return error
+        return None
 
     def durable_segments(self) -> list[tuple[Segment, int]]:
         """Return the WAL's segments, each with the offset at which its durable frames end."""

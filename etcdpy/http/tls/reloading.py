@@ -34,21 +34,21 @@ class ReloadingValue(Generic[_T]):
             built = self._built = (stamp, self._make())
         return built[1]
 
-    def _stat(self) -> tuple[tuple[int, int, int], ...]:
-        """Return the inode, size and modification time of each file, or zeros if it is missing."""
+    def _stat(self) -> tuple[tuple[int, int, int, int], ...]:
+        """Return each file's inode, size, ctime (for its owner and mode) and mtime, or zeros."""
         found = []
         for path in self._paths:
             try:
-                status = os.stat(path)
+                stat = os.stat(path)
             except OSError:
-                found.append((0, 0, 0))
+                found.append((0, 0, 0, 0))
             else:
-                found.append((status.st_ino, status.st_size, status.st_mtime_ns))
+                found.append((stat.st_ino, stat.st_size, stat.st_ctime_ns, stat.st_mtime_ns))
         return tuple(found)
 
 
-def _is_mtime_reliable(stamp: tuple[tuple[int, int, int], ...]) -> bool:
-    youngest_ns = max((changed_ns for _, _, changed_ns in stamp), default=0)
+def _is_mtime_reliable(stamp: tuple[tuple[int, int, int, int], ...]) -> bool:
+    youngest_ns = max((changed_ns for *_, changed_ns in stamp), default=0)
     return time.time_ns() - youngest_ns > _MTIME_RESOLUTION_S * NS_PER_S
 
 

@@ -5,6 +5,7 @@ from collections.abc import Callable, Iterable
 from etcdpy.base.problems import Problem
 from etcdpy.base.timers import Timers
 from etcdpy.server.monitoring.condition_log import ConditionLog
+from etcdpy.server.monitoring.machine_rules import MachineRules
 from etcdpy.server.monitoring.metrics.sources import MetricSources
 from etcdpy.server.monitoring.problem_rules import ProblemRules
 from etcdpy.server.settings.config import Config
@@ -21,6 +22,7 @@ def watch_problems(
     other_rules: Iterable[Callable[[], Iterable[Problem]]],
 ) -> None:
     """Call this once the member serves."""
-    sources.problems.rules = [ProblemRules(config, sources).find, *other_rules]
+    own_rules = ProblemRules(config, sources).find, MachineRules(config, sources).find
+    sources.problems.rules = [*own_rules, *other_rules]
     sources.problems.on_refresh = log.note_problems
     timers.repeat(INTERVAL_S, sources.problems.refresh)

@@ -280,9 +280,22 @@ def is_out_of_space(error: OSError) -> bool:
     return error.errno in (errno.ENOSPC, errno.EDQUOT)
 
 
+def find_scarce_inodes(path: str) -> int | None:
+    """Return how many inodes are free on the file system of `path`, if it has room but few."""
+    with suppress(OSError, AttributeError):
+        found = os.statvfs(path)
+        # Some file systems report no inodes at all, and others derive them from the free blocks.
+        if found.f_favail < min(found.f_files // 10, found.f_bavail // 10, 10_000):
+            return found.f_favail
+    return None
+
+
 def disk_error(action: str, path: str, error: OSError) -> FatalError:
     """Return the fatal error "cannot `action` `path`: reason" for an OSError."""
-    return FatalError(f"cannot {action} {path}: {reason_of(error)}")
+    reason = reason_of(error)
+    if is_out_of_space(error) and find_scarce_inodes(parent(str(error.filename or path))) == 0:
+        reason += " (no free inodes: see 'df -i', and delete files outside the data directory)"
+    return FatalError(f"cannot {action} {path}: {reason}")
 
 
 @contextmanager

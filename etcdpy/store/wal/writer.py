@@ -29,9 +29,8 @@ from dataclasses import dataclass
 import msgpack
 
 from etcdpy.base.errors import FatalError
-from etcdpy.base.go.os_errors import reason_of
 from etcdpy.consensus.messages import EntryTuple
-from etcdpy.store.disk.files import Files, fatal_on_os_error, parent
+from etcdpy.store.disk.files import Files, disk_error, fatal_on_os_error, parent
 from etcdpy.store.wal.durable_end import LogPosition
 from etcdpy.store.wal.record import (
     BATCH,
@@ -310,5 +309,5 @@ class Wal:
 
     def _failed(self, action: str, path: str, error: OSError) -> FatalError:
         """Mark the WAL as permanently failed, and return the error to raise."""
-        self._failure = f"cannot {action} {path}: {reason_of(error)}"
+        self._failure = str(disk_error(action, path, error))
         return FatalError(self._failure)

@@ -1,0 +1,105 @@
+"""The problems that take I/O to find: what would fail a restart, and a dead client URL."""
+
+import os
+import socket
+import threading
+import time
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from typing import Final
+
+from etcdpy.base.errors import ConfigError
+from etcdpy.base.go.addresses import is_ip
+from etcdpy.base.go.os_errors import reason_of
+from etcdpy.base.manual import MANUAL
+from etcdpy.base.problems import CRITICAL, WARNING, Name, Problem
+from etcdpy.server.credentials.secret_files import read_join_token, read_root_password
+from etcdpy.server.monitoring.metrics.sources import MetricSources
+from etcdpy.server.settings.config import Config, host_port
+from etcdpy.store.disk.files import find_scarce_inodes
+
+#: How long the loop waits for a new pass, so that a healthy machine's results are current.
+WAIT_S: Final = 0.005
+#: A pass that takes longer is itself a problem.
+HUNG_S: Final = 60.0
+_SAVE = f"run 'etcdctl snapshot save' at once, then see {MANUAL}/runbooks/replace-a-member.md"
+
+
+class MachineRules:
+    """Applies the rules in one daemon thread at a time, because a read may never return."""
+
+    def __init__(self, config: Config, sources: MetricSources) -> None:
+        self._config, self._sources, self._name = config, sources, config.name
+        readers: list[tuple[str, Callable[[str], object]]] = [
+            (config.join_token_file, read_join_token),
+            (config.root_password_file, read_root_password),
+        ]
+        if config.backup_key_file:
+            from etcdpy.server.backup.envelope import read_key_file  # noqa: PLC0415 - optional
+
+            readers.append((config.backup_key_file, read_key_file))
+        self._readers = [one for one in readers if os.path.isfile(one[0])]  # a pipe is read once
+        self._began_s: float | None = None  # of the pass in progress
+        self._found: list[Problem] = []
+
+    def find(self) -> Iterator[Problem]:
+        """Begin a pass unless one is in progress, and yield the latest results."""
+        if (began_s := self._began_s) is None:
+            self._began_s = time.monotonic()
+            thread = threading.Thread(target=self._run, name="machine rules", daemon=True)
+            try:
+                thread.start()
+                thread.join(WAIT_S)
+            except RuntimeError:  # no thread is available; the next call tries again
+                self._began_s = None
+        elif time.monotonic() - began_s > HUNG_S:
+            cause = f"{self._name} hangs while reading its data or secret files"
+            yield Problem(Name.DAMAGE, cause, "check their disks and mounts")
+        yield from self._found
+
+    def _run(self) -> None:
+        self._found = [*self._check_store(), *self._check_secrets(), *self._check_client_urls()]
+        self._began_s = None
+
+    def _check_store(self) -> Iterator[Problem]:
+        disk = self._sources.disk_space
+        if disk.is_missing:
+            cause = f"the data directory of {self._name} is gone, so it would not survive a restart"
+            yield Problem(Name.DAMAGE, cause, _SAVE, CRITICAL)
+        elif error := self._sources.storage.find_lost_file():
+            cause = f"{self._name} may not survive a restart: {error.filename}: {reason_of(error)}"
+            remedy = "restore its owner and mode" if isinstance(error, PermissionError) else _SAVE
+            yield Problem(Name.DAMAGE, cause, remedy, CRITICAL)
+        for path in sorted({one.directory for one in disk.volumes.values()}):
+            if (count := find_scarce_inodes(path)) is not None:
+                cause = f"the disk of {self._name} has {'few' if count else 'no'} free inodes"
+                remedy = f"check 'df -i {path}'; see {MANUAL}/runbooks/free-space.md"
+                yield Problem(Name.DISK, cause, remedy, WARNING if count else CRITICAL)
+
+    def _check_secrets(self) -> Iterator[Problem]:
+        for path, read in self._readers:
+            try:
+                read(path)
+            except ConfigError as error:
+                # The rest advises a new secret, which the cluster and its backup would not know.
+                cause = f"{self._name} would not restart: {str(error).partition('; ')[0]}"
+                yield Problem(Name.DAMAGE, cause, "put the file back, with its owner and mode")
+
+    def _check_client_urls(self) -> Iterator[Problem]:
+        listened = _addresses_of(self._config.client_urls)
+        if not all(host.startswith("127.") or host == "::1" for host, _ in listened):
+            return  # NAT or a port mapping, which a member cannot see, may lead to this listener
+        for (host, port), url in _addresses_of(self._config.advertise_client_urls).items():
+            if (host, port) not in listened and is_ip(host):
+                with suppress(OSError, ValueError):
+                    try:  # the source address fails unless it is this machine's own
+                        socket.create_connection((host, int(port)), 1.0, (host, 0)).close()
+                    except ConnectionRefusedError:
+                        cause = f"{self._name} does not listen at {url}, which it advertises"
+                        remedy = "correct --listen-client-urls or --advertise-client-urls"
+                        yield Problem(Name.NETWORK, cause, f"{remedy}, or start its proxy")
+
+
+def _addresses_of(urls: tuple[str, ...]) -> dict[tuple[str, str], str]:
+    found = ((*host_port(url), url) for url in urls if url.startswith("http"))
+    return {("127.0.0.1" if host == "localhost" else host, port): url for host, port, url in found}
