@@ -4,7 +4,6 @@ Each rule reads what the metrics read, with the threshold of its alert in `monit
 Rates over time are left to Prometheus.
 """
 
-import os
 import time
 from collections.abc import Iterator
 from typing import Final
@@ -42,8 +41,6 @@ class ProblemRules:
         self._config = config
         self._sources = sources
         self._name = config.name
-        paths = config.join_token_file, config.root_password_file, config.backup_key_file
-        self._secret_paths = [*filter(os.path.isfile, paths)]  # a pipe is read only once
         self._began_s: dict[str, float] = {}  # of the states that the last `find` saw
         self._previous_s: dict[str, float] = {}
         sources.writes.late_s = None  # the start may have waited for a quorum
@@ -178,14 +175,6 @@ class ProblemRules:
 
     def _check_files(self) -> Iterator[Problem]:
         sources, audit = self._sources, self._sources.audit_log
-        if sources.disk_space.is_missing:
-            cause = f"the data directory of {self._name} is gone, so it would not survive a restart"
-            remedy = f"run 'etcdctl snapshot save' at once, then {_see('replace-a-member')}"
-            yield Problem(Name.DAMAGE, cause, remedy, CRITICAL)
-        for path in self._secret_paths:
-            if not os.path.isfile(path):
-                cause = f"{self._name} lacks {path}, and would not restart"
-                yield Problem(Name.DAMAGE, cause, "put the file back")
         if sources.unreadable:
             cause = f"{self._name} has damaged values that it could not repair"
             severity = CRITICAL if self._has_lasted(cause, BRIEF_S) else WARNING
