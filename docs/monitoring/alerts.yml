@@ -212,7 +212,7 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: the disk is nearly full, or compacted versions still take up space"
+          summary: "{{ $labels.instance }}: the disk is nearly full or short of inodes, or compacted versions still take up space"
           runbook: docs/runbooks/free-space.md
           problem: disk
 
@@ -521,4 +521,32 @@ groups:
         labels: {severity: info}
         annotations:
           summary: "{{ $labels.job }} has been running mixed versions for a day"
+          runbook: docs/runbooks/index.md
+
+      - alert: EtcdpyNeedsAttention
+        # Any problem that no rule above shows, for its member or for the whole cluster. ALERTS
+        # includes pending and silenced alerts, so those do not return under this name.
+        expr: |
+          etcdpy_problem{job="etcdpy", name!~"split|disk|access|open-api|open-guest"} == 1
+          unless on (job, instance, name) (
+            label_replace(ALERTS{job="etcdpy", alertname=~"Etcdpy(UnreadableValue|ScrubOverdue)"}, "name", "damage", "", "")
+            or label_replace(ALERTS{job="etcdpy", alertname=~"EtcdpyPeerLost"}, "name", "network", "", "")
+            or label_replace(ALERTS{job="etcdpy", alertname=~"EtcdpyCertificateExpiring"}, "name", "certificate", "", "")
+            or label_replace(ALERTS{job="etcdpy", alertname=~"Etcdpy(BackupKeyDiffers|BackupInaccessible|BackupDamaged)"}, "name", "backup", "", "")
+            or label_replace(ALERTS{job="etcdpy", alertname=~"EtcdpyQuotaNear"}, "name", "quota", "", "")
+            or label_replace(ALERTS{job="etcdpy", alertname=~"EtcdpyMemoryScarce"}, "name", "memory", "", "")
+            or label_replace(ALERTS{job="etcdpy", alertname=~"Etcdpy(ProposalsPile|ProposalsFail|DiskSlow|FollowerLags|DescriptorsScarce)"}, "name", "overload", "", "")
+            or label_replace(ALERTS{job="etcdpy", alertname=~"EtcdpyAuditLogFails"}, "name", "audit-log", "", "")
+            or label_replace(ALERTS{job="etcdpy", alertname=~"EtcdpyOldDataKept"}, "name", "old-data", "", "")
+          )
+          unless on (job, name) (
+            label_replace(ALERTS{job="etcdpy", alertname=~"EtcdpyMembersDown"}, "name", "network", "", "")
+            or label_replace(ALERTS{job="etcdpy", alertname=~"EtcdpyVotersMissing"}, "name", "size", "", "")
+            or label_replace(ALERTS{job="etcdpy", alertname=~"EtcdpyClocksDiffer"}, "name", "clock", "", "")
+            or label_replace(ALERTS{job="etcdpy", alertname=~"Etcdpy(BackupBehind|BackupUnverified|BackupNotShipped|BackupFails)"}, "name", "backup", "", "")
+          )
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has a problem ({{ $labels.name }}): run 'etcdctl cluster status --check'"
           runbook: docs/runbooks/index.md

@@ -17,7 +17,7 @@ SEVERITIES: Final = (CRITICAL, WARNING, UNKNOWN)
 
 
 class Name(StrEnum):
-    """What a problem concerns, with causes before their effects. Each has an alert rule."""
+    """What a problem concerns, with causes before their effects."""
 
     SPLIT = "split"
     QUORUM = "quorum"

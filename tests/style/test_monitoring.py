@@ -45,7 +45,7 @@ def name_of(sample: str) -> str:
 
 def labels_of(expression: str) -> set[str]:
     """Return the labels of an expression's metrics, including the target labels."""
-    found = set(_TARGET_LABELS)
+    found = _TARGET_LABELS | ({"alertname"} if "ALERTS{" in expression else set())
     for sample in _METRIC.findall(expression):
         family = FAMILIES.get(name_of(sample))
         found |= set(family.labels) if family is not None else set()
@@ -115,15 +115,25 @@ def test_an_alert_describes_the_problem_and_is_documented(rule: dict[str, Any]) 
     assert f"`{rule['alert']}`" in (ROOT / runbook).read_text()
 
 
-def test_the_alerts_name_every_problem_and_no_other() -> None:
-    assert {rule["annotations"].get("problem") for rule in alerts()} - {None} == {*Name}
+def test_the_alerts_name_only_problems_that_exist() -> None:
+    assert {rule["annotations"].get("problem") for rule in alerts()} - {None} <= {*Name}
+
+
+def test_the_general_alert_yields_to_each_alert_for_a_problem_of_a_member() -> None:
+    *rules, general = alerts()  # it is last, to see the others' results of the same evaluation
+    pairs = re.findall(r'alertname=~"(.*?)"}, "name", "(.*?)"', general["expr"])
+    excluded = re.findall(r'name!~"(.*?)"', general["expr"])[0].split("|")
+    of_the_report = Name.QUORUM, Name.MEMBER, Name.ALARM, Name.LEARNER
+    for rule in rules:
+        names = [name for pattern, name in pairs if re.fullmatch(pattern, rule["alert"])]
+        assert rule["annotations"].get("problem") in (None, *names, *excluded, *of_the_report)
 
 
 @parametrize_batched("rule", alerts())
 def test_an_alert_has_a_problem_unless_it_is_a_rate_over_time(rule: dict[str, Any]) -> None:
     is_rate = all(re.search(r"\[\d+[smhd]\]", one) for one in re.split(r"\bor\b", rule["expr"]))
     # A cluster of mixed versions is OK, so that the check passes during an upgrade.
-    is_exempt = is_rate or rule["alert"] == "EtcdpyVersionsDiffer"
+    is_exempt = is_rate or rule["alert"] in ("EtcdpyVersionsDiffer", "EtcdpyNeedsAttention")
     assert ("problem" in rule["annotations"]) != is_exempt, rule["alert"]
     for name in re.findall(r'etcdpy_problem\{[^}]*name="([^"]*)"', rule["expr"]):
         assert rule["annotations"]["problem"] == name

@@ -119,7 +119,12 @@ _NAMED_STAGES = (
             "tests/packaging/test_over_installed.py",
             jobs=2,
         ),
-        _soak("alerts", 6, "tests/server/monitoring/test_prometheus.py"),
+        _soak(
+            "alerts",
+            6,
+            "tests/server/monitoring/test_prometheus.py",
+            "tests/server/monitoring/test_problem_alert.py",
+        ),
     ),
     (Part("compatible", 10, "make compatible", count_pattern=r"^The tests of \w+: (\d+) passed"),),
     # All tiers run once in each build, and once on the oldest and the newest Python.

@@ -9,26 +9,18 @@ from typing import Any
 
 import pytest
 
-from tests.acceptance.environment import run_or_skip
 from tests.harness.cluster import Cluster, request_json
 from tests.harness.deadlines import scaled
 from tests.harness.monitoring_files import ALERTS, alerts
 from tests.harness.ports import free_port
-from tests.harness.process import ROOT, Kind, tied_to_parent, wait_until
+from tests.harness.process import Kind, tied_to_parent, wait_until
+from tests.server.monitoring.prometheus_programs import program
 
 pytestmark = pytest.mark.soak
 
-INSTALLED = ROOT / "build" / "prometheus"
 #: The alerts about missing members fire after one minute.
 DEADLINE_S = scaled(180)
 MEMBER_LOST = {"EtcdpyMembersDown", "EtcdpyQuorumInDanger"}
-
-
-def program(name: str) -> str:
-    path = INSTALLED / name
-    if not path.exists():
-        run_or_skip(["tests/harness/fetch_prometheus.sh", str(INSTALLED)], ROOT)
-    return str(path)
 
 
 def get(url: str, path: str) -> Any:

@@ -83,11 +83,10 @@ ETCDPY: tuple[Metric[MetricSources], ...] = (
     ),
     gauge(
         "etcdpy_problem",
-        "1 if this member sees a problem of this name that no other metric shows. `etcdctl cluster"
-        " status --check` describes it.",
+        "1 if this member sees a problem of this name. `etcdctl cluster status --check`"
+        " describes it.",
         lambda m: {
-            name.value: int(any(one.name == name for one in m.problems.current))
-            for name in (Name.SPLIT, Name.DISK, Name.ACCESS, Name.OPEN_API, Name.OPEN_GUEST)
+            name.value: int(any(one.name == name for one in m.problems.current)) for name in Name
         },
         "name",
     ),
