@@ -322,6 +322,21 @@ class _BuildWithManual(build_py):
             shutil.rmtree(target, ignore_errors=True)  # of an earlier build
             ignored = shutil.ignore_patterns("internals", "*.py", "__pycache__")
             shutil.copytree("docs", target, ignore=ignored)
+            for page in target.rglob("*.md"):
+                _replace_dead_links(page, target)
+
+
+def _replace_dead_links(page: Path, manual: Path) -> None:
+    """Replace each link to a file that is not installed with the file's path in the source."""
+
+    def replace(link: re.Match[str]) -> str:
+        path = Path(os.path.relpath(page.parent / link[2], manual.parent))
+        if path.is_relative_to(manual.name) and (manual.parent / path).exists():
+            return link[0]
+        return f"{link[1]} (`{path}` in the source)"
+
+    pattern = r"\[([^][]+)\]\((?![a-z]+:)([^)#\s]+)[^)\s]*\)"
+    page.write_text(re.sub(pattern, replace, page.read_text("utf-8")), "utf-8")
 
 
 def _patch_throw(source: Path) -> None:

@@ -162,6 +162,19 @@ def test_an_installed_member_names_a_runbook_that_can_be_read(
         assert [link for link in links if not (path.parent / link).is_file()] == []
 
 
+def test_the_installed_manual_has_no_dead_link(wheel: Path) -> None:
+    with zipfile.ZipFile(wheel) as archive:
+        names = set(archive.namelist())
+        targets = [
+            os.path.normpath(Path(name).parent / link)
+            for name in names
+            if name.startswith("etcdpy/docs/") and name.endswith(".md")
+            for link in re.findall(r"\]\((?!https?:)([^#)\s]+)", archive.read(name).decode())
+        ]
+    assert "etcdpy/docs/guides/check.md" in targets
+    assert [target for target in targets if target not in names] == []
+
+
 def static_files() -> list[Path]:
     paths = [path for path in STATIC.rglob("*") if path.is_file()]
     assert any("LICENSE" in path.name for path in paths)

@@ -39,7 +39,8 @@ OTHER_FLAGS = {
     "spider",  # of wget
     *("no-block", "now"),  # of systemctl
     "slurpfile",  # of jq
-    "enumerate",  # of `make simulate`
+    *("enumerate", "lasting", "seeds"),  # of the simulators
+    "inodes",  # of du
     *("seed", "quick", "tests", "tier"),  # of `make mutants`
     "stall-members",  # of `make test`
     *("against", "allowed", "candidate"),  # of `make compatible`
