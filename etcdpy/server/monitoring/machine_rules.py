@@ -58,8 +58,10 @@ class MachineRules:
         yield from self._found
 
     def _run(self) -> None:
-        self._found = [*self._check_store(), *self._check_secrets(), *self._check_client_urls()]
-        self._began_s = None
+        try:
+            self._found = [*self._check_store(), *self._check_secrets(), *self._check_client_urls()]
+        finally:
+            self._began_s = None
 
     def _check_store(self) -> Iterator[Problem]:
         disk = self._sources.disk_space

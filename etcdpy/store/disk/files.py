@@ -282,7 +282,7 @@ def is_out_of_space(error: OSError) -> bool:
 
 def find_scarce_inodes(path: str) -> int | None:
     """Return how many inodes are free on the file system of `path`, if it has room but few."""
-    with suppress(OSError, AttributeError):
+    with suppress(OSError):
         found = os.statvfs(path)
         # Some file systems report no inodes at all, and others derive them from the free blocks.
         if found.f_favail < min(found.f_files // 10, found.f_bavail // 10, 10_000):

@@ -207,7 +207,12 @@ def find_status(place, **_):
 def statvfs(path):
     _disk().find(str(path))
     return SimpleNamespace(
-        f_frsize=1, f_blocks=CAPACITY_BYTES, f_bavail=_disk().count_free(), f_flag=0
+        f_frsize=1,
+        f_blocks=CAPACITY_BYTES,
+        f_bavail=_disk().count_free(),
+        f_flag=0,
+        f_files=0,
+        f_favail=0,
     )
 
 
