@@ -11,7 +11,7 @@ import pytest
 
 from tests.harness.deadlines import DEADLINE_S
 from tests.style.blocks import all_blocks, get_block
-from tests.style.files import name_of, prose_files
+from tests.style.files import ROOT, name_of, prose_files
 
 #: Without its capabilities, root obeys the modes of files too.
 UNPRIVILEGED = ["setpriv", "--bounding-set=-all", "--inh-caps=-all"] * (os.getuid() == 0)
@@ -134,3 +134,12 @@ def test_a_failed_repetition_keeps_what_was_saved(
 def test_packages_are_installed_with_a_command_that_can_be_repeated():
     pages = [one for one in prose_files() if "internals" not in one.parts]
     assert [name_of(one) for one in pages if "dpkg -i" in one.read_text()] == []
+
+
+@pytest.mark.parametrize(("is_mounted", "output"), [("true", "changed\n"), ("false", "")])
+def test_only_a_mounted_share_gets_another_owner(paste, is_mounted, output):
+    (line,) = re.findall(
+        r"`([^`\n]*chown -R.*?)`", (ROOT / "docs/runbooks/backup-target.md").read_text()
+    )
+    done, _ = paste(f"findmnt() {{ {is_mounted}; }}; chown() {{ echo changed; }}\n{line}")
+    assert done.stdout == output
