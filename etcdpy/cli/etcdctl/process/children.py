@@ -1,4 +1,4 @@
-"""Runs the child processes of `watch` and `lock`, and reports their exit in Go's wording."""
+"""Starts every command that a user gives to etcdctl, and reports its exit in Go's wording."""
 
 import os
 import signal
@@ -12,12 +12,37 @@ from etcdpy.base.go.os_errors import reason_of
 from etcdpy.cli.etcdctl.errors import FAILED, CtlError
 
 _POLL_S: Final = 0.02
+#: Python sets the first in the C locale, and the package sets the second for its own OpenSSL.
+_OWN_VARIABLES: Final = (b"LC_CTYPE", b"SSL_CERT_FILE")
+
+
+def spawn(command: Sequence[str], variables: Mapping[bytes, bytes]) -> "subprocess.Popen[bytes]":
+    """Start a program with our caller's environment and descriptors. Raises: OSError."""
+    if any(b"\0" in value for value in variables.values()):
+        raise OSError("environment variable contains NUL")
+    # If our caller ignores SIGCHLD, the kernel discards exit codes, and Python then reports 0.
+    signal.signal(signal.SIGCHLD, signal.SIG_DFL)
+    environment = {**_read_original_environment(), **variables}
+    # Naming the streams passes on those that we have reopened. It also keeps Python from using
+    # glibc's posix_spawn, which leaves two signals ignored. Our other descriptors close on exec.
+    return subprocess.Popen(command, env=environment, stdin=0, stdout=1, stderr=2, close_fds=False)
+
+
+def _read_original_environment() -> dict[bytes, bytes]:
+    """Return the environment without the changes of our start-up, which only /proc reveals."""
+    try:
+        with open("/proc/self/environ", "rb") as file:
+            original = [entry.partition(b"=") for entry in file.read().split(b"\0")]
+    except OSError:
+        return dict(os.environb)
+    kept = {name: value for name, value in os.environb.items() if name not in _OWN_VARIABLES}
+    return kept | {name: value for name, _, value in original if name in _OWN_VARIABLES}
 
 
 def start(command: Sequence[str], variables: Mapping[bytes, bytes]) -> "subprocess.Popen[bytes]":
-    """Start a program. Raises: CtlError."""
+    """Start a program. Raises: CtlError, in Go's wording."""
     try:
-        return subprocess.Popen(command, env={**os.environb, **variables})
+        return spawn(command, variables)
     except OSError as error:
         if "/" in command[0]:
             raise CtlError(f"fork/exec {command[0]}: {reason_of(error)}") from None

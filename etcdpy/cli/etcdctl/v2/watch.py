@@ -5,12 +5,13 @@ Source: spec/v2/etcdctl2.md section 4.
 
 import os
 import signal
-import subprocess
 import sys
 from collections.abc import Iterator
+from threading import Thread
 
 from etcdpy.base.go.os_errors import reason_of
 from etcdpy.cli.etcdctl.errors import ArgumentsError, CtlError
+from etcdpy.cli.etcdctl.process import children
 from etcdpy.cli.etcdctl.v2.client import V2Request
 from etcdpy.cli.etcdctl.v2.invocation import Invocation
 from etcdpy.cli.etcdctl.v2.keys import Node, key_of, request_keys, show, target_of
@@ -40,22 +41,22 @@ def run_each(invocation: Invocation) -> None:
         key, command = words[0], words[words.index("--", 1) + 1 :]
     else:  # the key is the last word, as in etcd's etcdctl
         key, command = words[-1], words[:-1]
-    signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # lets the kernel reap the children
     for event in _changes(invocation, key):
         node = event["node"]
         if node.get("dir"):
             print(f"Ignored dir {node['key']} change", file=sys.stderr, flush=True)
             continue
         variables = {
-            "ETCD_WATCH_ACTION": event["action"],
-            "ETCD_WATCH_MODIFIED_INDEX": str(node["modifiedIndex"]),
-            "ETCD_WATCH_KEY": node["key"],
-            "ETCD_WATCH_VALUE": node.get("value", ""),
+            b"ETCD_WATCH_ACTION": event["action"].encode(),
+            b"ETCD_WATCH_MODIFIED_INDEX": b"%d" % node["modifiedIndex"],
+            b"ETCD_WATCH_KEY": node["key"].encode(errors="surrogateescape"),
+            b"ETCD_WATCH_VALUE": node.get("value", "").encode(errors="surrogateescape"),
         }
         try:
-            subprocess.Popen(command, env={**os.environ, **variables})
+            child = children.spawn(command, variables)
         except OSError as error:
             raise CtlError(f"{command[0]}: {reason_of(error)}") from None
+        Thread(target=child.wait, daemon=True).start()  # leaves no zombie
 
 
 def _changes(invocation: Invocation, key: str) -> Iterator[Node]:

@@ -5,7 +5,6 @@ import re
 import shlex
 import shutil
 import signal
-import subprocess
 import sys
 import tempfile
 from pathlib import Path
@@ -17,6 +16,7 @@ from etcdpy.cli.etcdctl.commands.edit.changes import Change, ChangeCounts, write
 from etcdpy.cli.etcdctl.errors import CtlError
 from etcdpy.cli.etcdctl.invocation import Invocation
 from etcdpy.cli.etcdctl.output.terminal import printable
+from etcdpy.cli.etcdctl.process import children
 from etcdpy.pb.messages.kv import RangeResponse
 from etcdpy.pb.requests import RangeRequest
 
@@ -65,11 +65,9 @@ def _run_editor(path: Path) -> None:
     editor = os.environ.get("VISUAL") or os.environ.get("EDITOR") or "vi"
     signal.signal(signal.SIGINT, lambda *_: None)  # Ctrl-C is meant for the editor
     try:
-        done = subprocess.run([*shlex.split(editor), str(path)], check=False)
+        code = children.spawn([*shlex.split(editor), str(path)], {}).wait()
     except (OSError, ValueError) as error:
         reason = reason_of(error) if isinstance(error, OSError) else describe_error(error).lower()
         raise CtlError(f"{printable(editor)}: {reason}; set EDITOR to an editor") from None
-    if done.returncode:
-        raise CtlError(
-            f"{printable(editor)} exited with code {done.returncode}: nothing was written"
-        )
+    if code:
+        raise CtlError(f"{printable(editor)} exited with code {code}: nothing was written")
