@@ -21,7 +21,10 @@ _T = TypeVar("_T")
 class ReloadingValue(Generic[_T]):
     """A value that is built on first use, and again after any of its files has changed."""
 
-    def __init__(self, paths: Sequence[str], make: Callable[[], _T]) -> None:
+    def __init__(
+        self, paths: Sequence[str], make: Callable[[], _T], *, sees_mode: bool = True
+    ) -> None:
+        self._sees_mode = sees_mode
         self._paths = tuple(path for path in paths if path)
         self._make = make
         # One field, so that concurrent threads cannot pair a new stamp with an old value.
@@ -43,7 +46,8 @@ class ReloadingValue(Generic[_T]):
             except OSError:
                 found.append((0, 0, 0, 0))
             else:
-                found.append((stat.st_ino, stat.st_size, stat.st_ctime_ns, stat.st_mtime_ns))
+                ctime_ns = stat.st_ctime_ns if self._sees_mode else 0
+                found.append((stat.st_ino, stat.st_size, ctime_ns, stat.st_mtime_ns))
         return tuple(found)
 
 

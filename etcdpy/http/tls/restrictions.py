@@ -23,8 +23,9 @@ class Restrictions:
     def __init__(self, settings: TlsSettings) -> None:
         self._settings = settings
         path = settings.crl_file
+        # A new owner or mode leaves the list valid, and must not lock everyone out.
         self._revoked = ReloadingValue(
-            [path], lambda: parse_revoked(read(path)) if path else frozenset()
+            [path], lambda: parse_revoked(read(path)) if path else frozenset(), sees_mode=False
         )
 
     def describe_forbidden_name(self, leaf: CertificateNames) -> str:

@@ -5,13 +5,16 @@ import ssl
 import time
 from collections.abc import Iterator
 from contextlib import suppress
+from functools import partial
 
 from etcdpy.base.go.urls import TLS_SCHEMES, parse_listen_url
 from etcdpy.base.manual import MANUAL
 from etcdpy.base.problems import CRITICAL, WARNING, Name, Problem
+from etcdpy.http.tls.certificates import parse_revoked
 from etcdpy.http.tls.chains import TrustStore
 from etcdpy.http.tls.contexts import ClientTls, ServerTls
 from etcdpy.http.tls.expiry import describe_expiry, read_certificates, read_expiries
+from etcdpy.http.tls.reloading import ReloadingValue, read
 from etcdpy.http.tls.settings import TlsError
 from etcdpy.http.tls.x509 import KeyUsage
 from etcdpy.server.monitoring.reasons import REPAIR_CERTIFICATES
@@ -47,6 +50,8 @@ class CertificateMonitor:
         self._trusted = {tls for tls in self._peers if _trusts_itself(tls)}
         self._distrusted: dict[ServerTls | ClientTls, bool] = {}
         self._logged: list[str] = []
+        paths = filter(None, (tls.settings.crl_file for tls in self._all))
+        self._crls = {path: ReloadingValue([path], partial(_check_crl, path)) for path in paths}
 
     def expiries(self) -> dict[str, float]:
         """Return the Unix time at which each file expires."""
@@ -76,6 +81,12 @@ class CertificateMonitor:
             elif self._distrusted.get(tls):
                 cause = f"{tls.settings.trusted_ca_file} of {name} lacks the CA of its certificate"
                 yield Problem(Name.CERTIFICATE, cause, REPAIR_CERTIFICATES)
+        for path, crl in self._crls.items():
+            try:
+                crl.get()
+            except ValueError as error:
+                cause = f"{name} cannot load its revocation list: {error}"
+                yield Problem(Name.CERTIFICATE, cause, f"put {path} back, with its owner and mode")
 
     def log_expired(self) -> None:
         """Log an error for each file that has expired since the last call."""
@@ -97,6 +108,10 @@ class CertificateMonitor:
                 for path, expiry_s in self._known[tls][1].items():
                     found[path] = min(expiry_s, found.get(path, expiry_s))
         return found
+
+
+def _check_crl(path: str) -> None:
+    parse_revoked(read(path))
 
 
 def _describe_expired(expiries: dict[str, float]) -> list[str]:

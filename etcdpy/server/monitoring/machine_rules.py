@@ -16,7 +16,8 @@ from etcdpy.base.problems import CRITICAL, WARNING, Name, Problem
 from etcdpy.server.credentials.secret_files import read_join_token, read_root_password
 from etcdpy.server.monitoring.metrics.sources import MetricSources
 from etcdpy.server.settings.config import Config, host_port
-from etcdpy.store.disk.files import find_scarce_inodes
+from etcdpy.store.disk.files import find_scarce_inodes, parent
+from etcdpy.store.legacy.moving_files import MovingFiles
 
 #: How long the loop waits for a new pass, so that a healthy machine's results are current.
 WAIT_S: Final = 0.005
@@ -41,6 +42,7 @@ class MachineRules:
         self._readers = [one for one in readers if os.path.isfile(one[0])]  # a pipe is read once
         self._began_s: float | None = None  # of the pass in progress
         self._found: list[Problem] = []
+        self._segment = "", 0  # the path and inode of the log file that is being written
 
     def find(self) -> Iterator[Problem]:
         """Begin a pass unless one is in progress, and yield the latest results."""
@@ -72,11 +74,29 @@ class MachineRules:
             cause = f"{self._name} may not survive a restart: {error.filename}: {reason_of(error)}"
             remedy = "restore its owner and mode" if isinstance(error, PermissionError) else _SAVE
             yield Problem(Name.DAMAGE, cause, remedy, CRITICAL)
+        else:
+            yield from self._check_writing()
         for path in sorted({one.directory for one in disk.volumes.values()}):
             if (count := find_scarce_inodes(path)) is not None:
                 cause = f"the disk of {self._name} has {'few' if count else 'no'} free inodes"
                 remedy = f"check 'df -i {path}'; see {MANUAL}/runbooks/free-space.md"
                 yield Problem(Name.DISK, cause, remedy, WARNING if count else CRITICAL)
+
+    def _check_writing(self) -> Iterator[Problem]:
+        storage = self._sources.storage
+        path, snapshots = storage.segment_paths()[-1], storage.snapshots.directory
+        if isinstance(files := storage.snapshots.files, MovingFiles):
+            path, snapshots = map(files.with_current_paths, (path, snapshots))
+        with suppress(OSError):
+            if (found := (path, os.stat(path).st_ino))[0] != self._segment[0]:
+                self._segment = found
+            elif found != self._segment:
+                cause = f"{path} was replaced, so {self._name} would lose writes in a restart"
+                yield Problem(Name.DAMAGE, cause, _SAVE, CRITICAL)
+        for directory in (parent(path), snapshots):
+            if os.path.isdir(directory) and not os.access(directory, os.W_OK):
+                cause = f"{self._name} cannot create files in {directory}, and will exit"
+                yield Problem(Name.DAMAGE, cause, "restore its owner and mode", CRITICAL)
 
     def _check_secrets(self) -> Iterator[Problem]:
         for path, read in self._readers:
@@ -92,7 +112,8 @@ class MachineRules:
         if not all(host.startswith("127.") or host == "::1" for host, _ in listened):
             return  # NAT or a port mapping, which a member cannot see, may lead to this listener
         for (host, port), url in _addresses_of(self._config.advertise_client_urls).items():
-            if (host, port) not in listened and is_ip(host):
+            is_ipv6 = "//localhost:" in url and ("::1", port) in listened
+            if (host, port) not in listened and is_ip(host) and not is_ipv6:
                 with suppress(OSError, ValueError):
                     try:  # the source address fails unless it is this machine's own
                         socket.create_connection((host, int(port)), 1.0, (host, 0)).close()

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.cli.init.commands import init
+from tests.harness.certificates import Authority
 from tests.harness.commands import ETCDCTL
 from tests.harness.deadlines import DEADLINE_S
 from tests.harness.ports import free_port
@@ -179,3 +180,54 @@ def test_a_client_url_that_may_be_translated(single, listened, advertised, statu
     single.ctl = "nsenter", "-n", f"-t{single.pid}", Path(sys.executable).with_name("etcdctl")
     for _ in range(2):  # the first check may precede the first result
         expect(single, status)
+
+
+def test_localhost_may_mean_ipv6(single):
+    try:
+        socket.create_server(("::1", 0), family=socket.AF_INET6).close()
+    except OSError:
+        pytest.skip("needs IPv6")
+    single.options += (
+        f"--listen-client-urls={single.client_url},http://[::1]:{(port := free_port())}",
+        f"--advertise-client-urls=http://localhost:{port}",
+    )
+    single.start()
+    for _ in range(2):  # the first check may precede the first result
+        expect(single, "OK")
+
+
+def test_an_unreadable_revocation_list_is_reported_and_stays_in_use(single, tmp_path):
+    if os.geteuid() == 0:
+        single.wrap("setpriv", "--bounding-set=-dac_override,-dac_read_search")
+    ca, url = Authority(tmp_path), f"https://127.0.0.1:{free_port()}"
+    pair, crl = ca.issue("member", "member"), ca.revoke(tmp_path / "crl")
+    os.utime(crl, (1, 1))
+    single.options += (
+        f"--listen-client-urls={single.client_url},{url}",
+        *(f"--cert-file={pair.cert}", f"--key-file={pair.key}"),
+        *(f"--trusted-ca-file={ca.path}", f"--client-crl-file={crl}"),
+    )
+    single.start()
+    flags = f"--endpoints={url}", f"--cacert={ca.path}", f"--cert={pair.cert}", f"--key={pair.key}"
+    for mode, *shown in [(0o600, "OK"), (0, "WARNING", "revocation list"), (0o600, "OK")]:
+        crl.chmod(mode)
+        subprocess.run([*ETCDCTL, *flags, "put", "a", "b"], check=True)
+        expect(single, *shown)
+
+
+@pytest.mark.parametrize("directory", ["log", "snapshots"])
+def test_a_directory_that_is_not_writable(single, directory):
+    if os.geteuid() == 0:
+        single.wrap("setpriv", "--bounding-set=-dac_override,-dac_read_search")
+    single.start()
+    for mode, *shown in [(0o500, "CRITICAL", "owner and mode"), (0o700, "OK")]:
+        (single.data_dir / "member" / directory).chmod(mode)
+        expect(single, *shown)
+
+
+def test_a_log_that_is_replaced_by_its_copy(single, tmp_path):
+    """Later writes go to the unlinked file, so a restart loses them."""
+    expect(single.start(), "OK")
+    (path,) = single.data_dir.glob("member/log/0*")
+    shutil.copy(path, tmp_path / "copy").rename(path)
+    expect(single, "CRITICAL", "was replaced")

@@ -200,7 +200,7 @@ def find_status(place, **_):
         (stat.S_IFDIR | 0o700, 0) if _is_directory(node) else (stat.S_IFREG, _size_of(node))
     )
     return SimpleNamespace(
-        st_mode=mode, st_size=size, st_blocks=-(-size // 512), st_dev=1, st_uid=0
+        st_mode=mode, st_size=size, st_blocks=-(-size // 512), st_dev=1, st_ino=1, st_uid=0
     )
 
 
