@@ -24,6 +24,8 @@ _WAITING_SHARE: Final = 0.75
 _STALL_S: Final = 0.5
 #: A proposal is late this long before its timeout, which is after two election timeouts.
 _LATE_S: Final = 5.0
+#: A fast write counts once none has been late for this long, or a rare one would hide the others.
+_CALM_S: Final = 20.0
 
 
 class Write(Protocol):
@@ -144,8 +146,8 @@ class WriteQueue:
         if applier.find_due(now_s + _LATE_S) and not applier.is_entry_in_progress:
             self.late_s = self.late_s[0] if self.late_s else now_s, now_s
             self._late_bytes = applier.proposed_bytes
-        elif applier.applied_bytes > self._late_bytes:
-            self.late_s = None
+        elif self.late_s and applier.applied_bytes > self._late_bytes:
+            self.late_s = None if now_s - self.late_s[1] > _CALM_S else self.late_s
         if not self.waiting_count:
             return
         for queued in self.waiting.pop_while(lambda one: one[2] < now_s or one[0].is_abandoned()):

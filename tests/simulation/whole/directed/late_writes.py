@@ -75,3 +75,18 @@ async def mistakes_an_election_and_a_past_outage_are_no_problem(seed: int) -> Wo
         await asyncio.sleep(10)
         await _expect_now(world)
     return world
+
+
+async def a_rare_fast_write_does_not_hide_the_failing_ones(seed: int) -> World:
+    world = World(seed, Mode.JOIN, 1)
+    (node,) = await _order(world)
+    for _ in range(4):
+        _slow_down([node], 2.5)
+        for _ in range(6):
+            await asyncio.gather(node.request(*V2), asyncio.sleep(4))
+        del node.disk.wait_for_sync
+        await asyncio.sleep(5)
+        await asyncio.gather(node.request(*V2), asyncio.sleep(1))
+    await _expect_now(world, "warning overload: writes through")
+    await expect_check(world)
+    return world
