@@ -9,6 +9,8 @@ BAD_FEATURE: Final = 4
 INTERRUPTED: Final = 5
 #: The key does not exist; used by `get --must-exist`, `history` and `diff`.
 NOT_FOUND: Final = 6
+#: `lock --max-wait` gave up. This is EX_TEMPFAIL, because the command may use the low codes.
+LOCK_HELD: Final = 75
 BAD_ARGUMENTS: Final = 128
 
 

@@ -226,6 +226,8 @@ COMMANDS: Final = (
     Command("lock", "<lockname> [exec-command arg1 arg2 ...]",
             "Hold a lock while a command runs, or until interrupted if no command is given",
             "concurrency.lock.lock", (
+        Flag("max-wait", 0, "exit with code 75 if another client still holds the lock after this "
+             "time; 0 does not wait (default: no limit)", is_duration=True),
         Flag("ttl", 10, "seconds after which the lock is released if this client dies"),
     )),
     Command("elect", "<election-name> [proposal]",

@@ -5,11 +5,15 @@ Source: spec/v3/lessons.md, 27.
 
 import subprocess
 import sys
+import time
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 
 from tests.cli.etcdctl.cluster import LEAVES_SOCKETS, Etcdctl, started
+from tests.harness.cluster import Cluster
+from tests.harness.commands import ETCDCTL
 from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, wait_until
 
@@ -47,3 +51,34 @@ def test_a_waiter_whose_lease_is_gone_does_not_acquire(
 def test_the_command_of_a_lock_reads_standard_input(ctl: Etcdctl) -> None:
     args = [sys.executable, "-m", "etcdpy.cli.etcdctl", "--endpoints", ctl.member.client_url]
     assert subprocess.check_output([*args, "lock", "job", "cat"], input=b"text") == b"text"
+
+
+def test_max_wait_gives_up_and_leaves_no_key(ctl: Etcdctl) -> None:
+    args = [*ETCDCTL, "--endpoints", ctl.member.client_url, "--command-timeout=60s"]
+    args += ["lock", "--ttl=600", "gate", "echo", "ran"]
+    assert subprocess.check_output([*args, "--max-wait=0"]) == b"ran\n"
+    ctl("put", "gate/holder", "")
+    for wait_s in (0, 1.5):
+        began_s = time.monotonic()
+        result = subprocess.run([*args, f"--max-wait={wait_s}s"], capture_output=True, check=False)
+        assert time.monotonic() - began_s >= wait_s
+        assert (result.returncode, result.stdout, result.stderr) == (75, b"", b"")
+        assert ctl("count", "gate/") == "1\n"
+    with subprocess.Popen([*args, "--max-wait=2m"], stdout=subprocess.PIPE) as waiter:
+        wait_until(lambda: ctl("count", "gate/") == "2\n", DEADLINE_S, "it waits")
+        ctl("del", "gate/holder")
+        assert (waiter.communicate()[0], waiter.returncode) == (b"ran\n", 0)
+    assert "negative" in ctl("lock", "--max-wait=-1s", "gate", code=128)
+
+
+def test_max_wait_does_not_take_an_outage_for_a_held_lock(tmp_path: Path) -> None:
+    with Cluster(Kind.ETCDPY, tmp_path, 2) as cluster:
+        first, second = cluster.start().all
+        args = [*ETCDCTL, "--endpoints", first.client_url, "--command-timeout=1s"]
+        args += ["lock", "--ttl=600", "--max-wait=0", "gate", "echo", "ran"]
+        for member, codes in [(second, (1, 2)), (first, (2,))]:
+            member.kill()
+            result = subprocess.run(args, capture_output=True, timeout=DEADLINE_S, check=False)
+            assert result.returncode in codes
+            assert result.stdout == b""
+            assert b"unknown flag" not in result.stderr

@@ -9,12 +9,14 @@ import os
 from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
 from threading import Thread
+from time import monotonic
 from typing import Final
 
+from etcdpy.base.go.durations import NS_PER_S
 from etcdpy.cli.etcdctl.client.connection import Client, error_of
 from etcdpy.cli.etcdctl.commands.concurrency.session import Session
 from etcdpy.cli.etcdctl.commands.kv.keys import range_fields, range_lines
-from etcdpy.cli.etcdctl.errors import ArgumentsError, CallError, CtlError
+from etcdpy.cli.etcdctl.errors import LOCK_HELD, ArgumentsError, CallError, CtlError
 from etcdpy.cli.etcdctl.invocation import Invocation
 from etcdpy.cli.etcdctl.process.signals import Signals
 from etcdpy.client.core import contention
@@ -35,8 +37,12 @@ def lock(invocation: Invocation) -> None:
     name, *command = invocation.require_arguments(
         1, None, "lock takes a lock name argument and an optional command to execute"
     )
+    options = invocation.options
+    if (wait_s := options.number("max-wait") / NS_PER_S) < 0:
+        raise ArgumentsError("--max-wait must not be negative")
+    deadline_s = monotonic() + wait_s if "max-wait" in options.given else None
     with _acquired(
-        invocation, os.fsencode(name), b"", invocation.options.number("ttl"), "mutex"
+        invocation, os.fsencode(name), b"", options.number("ttl"), "mutex", deadline_s=deadline_s
     ) as held:
         session, own_key = held
         if command:
@@ -70,18 +76,29 @@ def elect(invocation: Invocation) -> None:
 
 @contextmanager
 def _acquired(
-    invocation: Invocation, name: bytes, value: bytes, ttl_s: int, recipe: str
+    invocation: Invocation,
+    name: bytes,
+    value: bytes,
+    ttl_s: int,
+    recipe: str,
+    *,
+    deadline_s: float | None = None,
 ) -> Iterator[tuple[Session, Ticket]]:
-    """Wait until our key is the oldest, and delete it at the end. Raises: CtlError."""
-    client = invocation.client
-    with closing(Session(_another_client(invocation), ttl_s)) as session:
+    """Wait until our key is the oldest, and delete it at the end. Raises: CtlError.
+
+    With a deadline, `--command-timeout` limits each request, so that an outage also ends the wait.
+    """
+    client, has_deadline = invocation.client, deadline_s is not None
+    with closing(Session(_another_client(invocation), ttl_s, has_deadline=has_deadline)) as session:
         key = contention.key_of(name, session.lease_id)
         client.transport.cancellation = session.wakeup
         try:
             try:
-                own_key, is_owner = _create_key(client, name, value, session.lease_id)
+                request = contention.enqueue_request(name, session.lease_id, value)
+                response = _transact(client, request, has_deadline=has_deadline)
+                own_key, is_owner = contention.read_enqueued(name, session.lease_id, response)
                 if not is_owner:
-                    _wait_for_turn(client, name, own_key, recipe)
+                    _wait_for_turn(client, name, own_key, recipe, deadline_s)
             except CallError:
                 if session.is_lost:
                     raise CtlError(f"{recipe}: session is expired") from None
@@ -126,43 +143,51 @@ def _watch_for_revocation(
         finished.set()
 
 
-def _create_key(client: Client, name: bytes, value: bytes, lease_id: int) -> tuple[Ticket, bool]:
-    """Create this client's key unless it exists. Return it, and whether it is the oldest."""
-    response = _transact(client, contention.enqueue_request(name, lease_id, value))
-    return contention.read_enqueued(name, lease_id, response)
-
-
-def _wait_for_turn(client: Client, name: bytes, own_key: Ticket, recipe: str) -> None:
-    """Wait until no older key exists. Raises: CtlError if our own key was deleted meanwhile."""
+def _wait_for_turn(
+    client: Client, name: bytes, own_key: Ticket, recipe: str, deadline_s: float | None
+) -> None:
+    """Wait until no older key exists. Raises: CtlError at the deadline, or if our key is gone."""
+    request = contention.turn_request(name, own_key)
     while True:
-        turn = contention.read_turn(_transact(client, contention.turn_request(name, own_key)))
+        turn = contention.read_turn(_transact(client, request, has_deadline=deadline_s is not None))
         if not turn.is_queued:
             raise CtlError(f"{recipe}: session is expired")
         if turn.predecessor is None:
             return
-        _wait_for_deletion(client, [turn.predecessor, own_key.key], turn.revision + 1)
+        if deadline_s is not None and monotonic() >= deadline_s:
+            raise CtlError("", LOCK_HELD)  # cron would mail a message
+        _wait_for_deletion(client, [turn.predecessor, own_key.key], turn.revision + 1, deadline_s)
 
 
-def _transact(client: Client, request: bytes) -> TxnResponse:
-    return client.call("KV/Txn", request, TxnResponse, has_deadline=False, is_idempotent=True)
+def _transact(client: Client, request: bytes, *, has_deadline: bool) -> TxnResponse:
+    return client.call(
+        "KV/Txn", request, TxnResponse, has_deadline=has_deadline, is_idempotent=True
+    )
 
 
-def _wait_for_deletion(client: Client, keys: Sequence[bytes], revision: int) -> None:
-    """Wait until one of the keys is deleted."""
-    for response in _changes(client, [(key, b"") for key in keys], revision):
+def _wait_for_deletion(
+    client: Client, keys: Sequence[bytes], revision: int, deadline_s: float | None = None
+) -> None:
+    """Wait until one of the keys is deleted, or until the deadline."""
+    for response in _changes(client, [(key, b"") for key in keys], revision, deadline_s):
         if any(event.type for event in response.events):
             return
 
 
 def _changes(
-    client: Client, spans: Sequence[tuple[bytes, bytes]], revision: int
+    client: Client,
+    spans: Sequence[tuple[bytes, bytes]],
+    revision: int,
+    deadline_s: float | None = None,
 ) -> Iterator[WatchResponse]:
-    """Yield the changes from a revision on, until the server cancels. Raises: CallError."""
+    """Yield the changes from a revision on, until a cancellation or deadline. Raises: CallError."""
     with closing(Watcher(client.connect())) as watcher:
         for key, end in spans:
             watcher.add(WatchCreateRequest(key=key, range_end=end).encode(), revision)
         try:
-            while (data := watcher.receive()) is not None:
+            while (
+                data := watcher.receive() if deadline_s is None else watcher.poll(deadline_s)
+            ) is not None:
                 response = WatchResponse.read(data)
                 if response.canceled:
                     return

@@ -26,19 +26,23 @@ _COMMAND_KILLED: Final = 255
 class Session:
     """A lease that a thread renews. A signal or the loss of the lease sets `wakeup`."""
 
-    def __init__(self, client: Client, ttl_s: int) -> None:
+    def __init__(self, client: Client, ttl_s: int, *, has_deadline: bool = False) -> None:
         """Grant the lease; `client` belongs to the session from now on. Raises: CtlError."""
         channel = client.connect()
         sent_s, request = monotonic(), LeaseGrantRequest(TTL=ttl_s)
         # If a retry grants a second lease, the unused lease simply expires.
         lease = client.call(
-            "Lease/LeaseGrant", request, LeaseGrantResponse, has_deadline=False, is_idempotent=True
+            "Lease/LeaseGrant",
+            request,
+            LeaseGrantResponse,
+            has_deadline=has_deadline,
+            is_idempotent=True,
         )
         self.lease_id = lease.ID
         self._keeper = LeaseKeeper(channel, lease.ID, LeaseTimer(sent_s, lease.TTL))
         # The grant may have been slow, for example during an election.
         if self._left_s() < lease.TTL / 2:
-            self._restart_timer()
+            self._restart_timer(client.timeout_s if has_deadline else None)
         self._grace_s = min(_GRACE_MAX_S, lease.TTL / 10)
         self._has_ended = False
         self._signals = Signals()
@@ -99,11 +103,11 @@ class Session:
             code = child.returncode if child.returncode > 0 else _COMMAND_KILLED
             raise CtlError(children.describe_exit(child.returncode), code)
 
-    def _restart_timer(self) -> None:
-        """Renew the lease now, however long that takes. Raises: CtlError."""
+    def _restart_timer(self, timeout_s: float | None) -> None:
+        """Renew the lease now, even if that takes longer than its TTL. Raises: CtlError."""
         self._keeper.timer = None
         try:
-            if self._keeper.renew() is None:
+            if self._keeper.renew(None if timeout_s is None else monotonic() + timeout_s) is None:
                 raise CtlError("session expired")
         except StreamError as error:
             raise error_of(error.status) from None
