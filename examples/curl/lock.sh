@@ -1,12 +1,21 @@
 #!/bin/sh
 # Wait for a lock, run a command while holding it, and exit with the command's status.
-: "${2?usage: lock.sh KEY COMMAND...}"
+# With -n or -w, exit with 75 if another client holds the lock, or 69 if the cluster does not respond.
+lock_usage='usage: lock.sh [-n | -w SECONDS] KEY COMMAND...' lock_wait=
+while getopts nw: lock_option; do
+    case $lock_option in n) lock_wait=0 ;; w) lock_wait=$OPTARG ;; *) lock_wait= ;; esac
+    case $lock_wait in '' | *[!0-9]* | 0?* | ??????????*) echo "$lock_usage" >&2; exit 2 ;; esac
+done
+shift $((OPTIND - 1))
+: "${2?$lock_usage}"
 . "$(dirname "$0")/v2.sh" || exit
 
 key=/raw$1; shift
 me=$(cat /proc/sys/kernel/random/uuid) || exit
 create() { v2_try "$key?ttl=30&prevExist=false" -XPUT -d "$me"; }
-renew() { v2 "$key?ttl=30&refresh=true&prevValue=$me" -XPUT -m 3; }
+renew() { v2 "$key?ttl=30&refresh=true&prevValue=$me" -XPUT -m 3 "$@"; }
+release() { v2 "$key?prevValue=$me" -XDELETE; }
+centiseconds() { cut -d ' ' -f 1 /proc/uptime | tr -d .; }  # unlike the date, this never jumps
 
 # The job is a session, in which programs such as `timeout` start more process groups.
 job_groups() (  # prints -ID for each group that has a process other than a zombie
@@ -17,13 +26,24 @@ running() { kill -0 "$job" || ! left=$(job_groups) || [ -n "$left" ]; } 2>/dev/n
 # shellcheck disable=SC2046
 signal() { kill "-$1" $(job_groups); } 2>/dev/null
 
+lock_left=60  # seconds; it counts down only with -n or -w
+[ -z "$lock_wait" ] || lock_began=$(centiseconds)
 # If the renewal succeeds, the key is ours, even if the response to its creation was lost.
-until create; renew >/dev/null 2>&1; do
+until create; lock_renewal=$(renew -o /dev/null -w '%{http_code}' 2>/dev/null); do
+    [ -z "$lock_wait" ] || lock_left=$((lock_wait - ($(centiseconds) - lock_began) / 100))
+    # Only a rejected renewal proves that the existing key was not ours.
+    case $v2_status,$lock_renewal in 412,412 | 412,404) [ "$lock_left" -gt 0 ] || exit 75 ;; esac
     case $v2_status in
-        412) sleep 1; v2 "$key?after=$v2_index" -m 60 >/dev/null 2>&1 ;;
+        412) sleep 1; [ "$lock_left" -le 1 ] ||
+            v2 "$key?after=$v2_index" -m $((lock_left < 60 ? lock_left - 1 : 60)) >/dev/null 2>&1 ;;
         000 | 2* | 429 | 5*) v2_report; echo 'lock.sh: waiting for the cluster' >&2; sleep 1 ;;
         *) v2_report; echo "lock.sh: HTTP status $v2_status" >&2; exit 1 ;;
     esac
+    # The cluster gets ten more seconds, so that an election does not make every machine skip the job.
+    if [ "$lock_left" -le -10 ]; then
+        release >/dev/null 2>&1
+        echo 'lock.sh: the cluster does not respond' >&2; exit 69
+    fi
 done
 
 # The command gets its own session, so that a signal reaches all that it starts.
@@ -36,5 +56,5 @@ trap '' TSTP  # Ctrl-Z would stop the renewals, but not the command
 done) >/dev/null 2>&1 &
 wait "$job"; status=$?
 while running; do sleep 0.1; done
-v2 "$key?prevValue=$me" -XDELETE || echo 'lock.sh: the lock was lost, or is left to expire' >&2
+release || echo 'lock.sh: the lock was lost, or is left to expire' >&2
 exit "$status"

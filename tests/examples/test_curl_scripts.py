@@ -78,6 +78,24 @@ def test_a_wait_moves_on_from_a_machine_that_has_lost_power(reader: Reader) -> N
         wait_until(lambda: "a=1\n" in mirror.output(), DEADLINE_S, "the listing")
 
 
+@pytest.mark.parametrize("option", ["", "-w 3600"])
+def test_a_lock_moves_on_from_a_machine_that_has_lost_power(reader: Reader, option: str) -> None:
+    reader.define('curl() { echo "$*" >> requests; command curl "$@" -m 600; }')
+    with socket.create_server(("127.0.0.1", 0)) as first:
+        first.settimeout(DEADLINE_S)
+        reader.define(f'MEMBERS="http://127.0.0.1:{first.getsockname()[1]} $MEMBERS"')
+        waiter = reader.cron(f"lock.sh {option} /l echo ran")
+        while b"after=" not in (request := (connection := first.accept()[0]).recv(65536)):
+            with connection:
+                status = 200 if b"/health" in request else 412
+                connection.sendall(b"HTTP/1.1 %d -\r\nContent-Length: 0\r\n\r\n" % status)
+    with connection:
+        drop_all_packets(connection)
+        # The time limit covers a request that was never acknowledged, which gets no probes.
+        assert " -m 60\n" in reader.read("requests")
+        assert waiter.finish().endswith("ran\n")
+
+
 def test_a_script_prints_the_reason_for_an_error(reader: Reader) -> None:
     reader.put("/k", "1")
     for number, (line, code, status) in enumerate(
