@@ -12,6 +12,10 @@ from typing import Final
 _NUMBER_IN_TEXT: Final = re.compile(r"\[Errno (\d+)\]")
 #: What Python adds to OpenSSL's description: `[SSL: NAME] text (_ssl.c:1000)`.
 _SSL_DETAILS: Final = re.compile(r"^\[[\w: ]+\] | \(_ssl\.c:\d+\)$")
+#: OpenSSL reports a fault in its configuration file without naming the file.
+_SSL_CONFIG_ERROR: Final = re.compile(
+    r"\[CONF\b|.*(system default config|library has no ciphers)|unknown error .*_ssl\.c"
+)
 #: By the name of a class or base class, so that no library has to be imported.
 _FIXED_TEXTS: Final = {
     "TimeoutError": "i/o timeout",
@@ -40,7 +44,10 @@ def reason_of(error: OSError) -> str:
     text = error.strerror or str(error)
     if found := _NUMBER_IN_TEXT.search(text):
         return os.strerror(int(found[1])).lower()
-    return _SSL_DETAILS.sub("", text).lower()
+    reason = _SSL_DETAILS.sub("", text).lower()
+    if _SSL_CONFIG_ERROR.match(text) and (path := os.environ.get("OPENSSL_CONF")):
+        return f"{reason}: OpenSSL cannot use OPENSSL_CONF={path}; unset it or correct the file"
+    return reason
 
 
 def describe_dial(address: str, error: OSError) -> str:

@@ -45,7 +45,7 @@ def server_context(settings: TlsSettings, protocols: list[str]) -> ssl.SSLContex
     """Build a server context. Raises: TlsError."""
     _check_pair(settings)
     kind = VerifyingContext if settings.verifies_clients else ssl.SSLContext
-    context = kind(ssl.PROTOCOL_TLS_SERVER)
+    context = _create(kind, ssl.PROTOCOL_TLS_SERVER)
     context.set_alpn_protocols(protocols)
     if isinstance(context, VerifyingContext):
         _set_up_verifying(context, settings)
@@ -61,7 +61,8 @@ def client_context(settings: TlsSettings, *, is_blocking: bool = False) -> ssl.S
     if not settings.is_empty:
         _check_pair(settings)
     is_left_to_openssl = settings.is_self_signed or _is_left_to_openssl(settings)
-    context = (ssl.SSLContext if is_left_to_openssl else VerifyingContext)(ssl.PROTOCOL_TLS_CLIENT)
+    kind = ssl.SSLContext if is_left_to_openssl else VerifyingContext
+    context = _create(kind, ssl.PROTOCOL_TLS_CLIENT)
     context.hostname_checks_common_name = False
     if settings.is_self_signed:
         _set_up(context, settings)
@@ -80,6 +81,14 @@ def client_context(settings: TlsSettings, *, is_blocking: bool = False) -> ssl.S
         # verifier. For other CAs, that mode would cause many needless second connections.
         context.verify_flags |= ssl.VERIFY_X509_STRICT
     return context
+
+
+def _create(kind: type[ssl.SSLContext], protocol: int) -> ssl.SSLContext:
+    """Create an empty context. Raises: TlsError if OpenSSL rejects its configuration file."""
+    try:
+        return kind(protocol)
+    except ssl.SSLError as error:
+        raise TlsError(describe_error(error)) from error
 
 
 def _is_left_to_openssl(settings: TlsSettings) -> bool:
