@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 
 from etcdpy import __version__
+from tests.cli.etcdctl.inheritance import STARTERS, compare_with_a_shell
 from tests.deploy.releasing import BUILD_DEADLINE_S, commit, copy_checkout
 from tests.harness.deadlines import LONG_DEADLINE_S
 from tests.harness.process import ROOT, Kind, Member, tied_to_parent
@@ -47,23 +48,22 @@ def run(*words: str | Path, fails: bool = False, **options) -> str:
 
 @pytest.fixture(scope="module")
 def tree(dist: Path) -> Iterator[Path]:
-    """The unpacked tarball, in a folder that has a space in its name and is open to all users."""
+    """The unpacked tarball by its short name, in a folder that has a space and is open to all."""
     (tarball,) = dist.glob("etcdpy-*-linux-amd64.tar.gz")
     with tempfile.TemporaryDirectory(prefix="etcdpy package ") as folder:
         Path(folder).chmod(0o755)
         run("tar", "-C", folder, "-xf", tarball)
-        yield next(Path(folder).iterdir())
+        yield Path(folder, tarball.name.removesuffix("-linux-amd64.tar.gz"))
 
 
 @pytest.fixture
 def debian(tmp_path: Path) -> Path:
-    """A root file system with only seven of Debian's packages."""
+    """A root file system with only five of Debian's packages."""
     if os.geteuid() != 0 or not shutil.which("apt-get"):
         pytest.skip("needs root on Debian")
     script = """
         umask 022
-        apt-get -o APT::Sandbox::User=root download libc6 libgcc-s1 libstdc++6 \
-            bash libtinfo6 dash coreutils
+        apt-get -o APT::Sandbox::User=root download libc6 libgcc-s1 libstdc++6 dash coreutils
         mkdir root; cd root
         mkdir -p usr/bin usr/lib usr/lib64 dev opt proc tmp var/lib/dpkg; ln -s usr/* .
         mknod -m 666 dev/null c 1 3
@@ -118,11 +118,79 @@ def test_a_link_works_and_a_copy_says_to_make_one(
 ) -> None:
     command, argument = tmp_path / name, "version" if name.endswith("tl") else "--version"
     shutil.copy(tree / folder / name, command, follow_symlinks=False)
-    assert f"ln -sf /opt/{tree.name}/bin/{name} '{command}'" in run(command, argument, fails=True)
+    advice = run(command, argument, fails=True)
+    assert f"tar -C /opt -xf {tree.name}-linux-amd64.tar.gz" in advice
+    assert f"ln -sf FOLDER/bin/{name} '{command}'" in advice
     command.unlink()
     command.symlink_to(tree / folder / name)
     # The variables of another Python have no effect.
     assert "version: " in run(command, argument, env={"PYTHONHOME": str(tmp_path)}).lower()
+
+
+def test_the_folder_has_the_archives_name_and_can_be_stripped(dist, tree, tmp_path):
+    folder = f"{tree.name}-linux-amd64"
+    assert tree.resolve().name == folder
+    run("tar", "-C", tmp_path, "--strip-components=1", "-xf", dist / f"{folder}.tar.gz")
+    assert sorted(os.listdir(tmp_path)) == sorted(os.listdir(tree))
+    run(tmp_path / "etcdctl", "version")
+
+
+@pytest.mark.parametrize("place", ["{}", "{}-linux-amd64", "etcdpy", "etcd"])
+def test_a_copy_runs_only_its_own_build_in_opt(tree, tmp_path, place):
+    build = f"/opt/{place.format(tree.name)}"
+    script = f"""
+        mount -t tmpfs none /opt; mkdir {build} bin; mount --bind "$0" {build}
+        cp {build}/etcdctl bin; PATH=$PWD/bin:$PATH
+        etcdctl version
+        echo 'Package: {tree.name} (commit 00000000)' >other
+        mount --bind other {build}/python/etcdpy-package.txt
+        ! etcdctl version
+    """
+    output = run("unshare", "--mount", "sh", "-ec", script, tree, cwd=tmp_path)
+    assert "needs the rest of its folder" in output
+
+
+@pytest.mark.parametrize("variable", ["LANG=C", "LC_ALL=xx_XX.UTF-8"])
+@pytest.mark.parametrize("starter", STARTERS)
+def test_a_command_inherits_what_etcdctl_did(tree, tmp_path, starter, variable):
+    with Member(Kind.ETCDPY, tmp_path) as member:
+        url = member.start().client_url
+        run(tree / "etcdctl", "--endpoints", url, "put", "/k", "v")
+        for key in ("first", "k"):
+            member.request("PUT", f"/v2/keys/{key}", {"value": "v"})
+        compare_with_a_shell([tree / "etcdctl"], url, starter, tmp_path, variable)
+
+
+def test_a_missing_locale_causes_no_warning(tree):
+    command = (tree / "etcdctl", "version")
+    assert run(*command, env={"LC_ALL": "xx_XX.UTF-8"}) == run(*command, env={})
+
+
+@pytest.mark.parametrize(
+    "policy",
+    [
+        "alg_section = a\n[a]\nrh-allow-sha1-signatures = yes",
+        "ssl_conf = a\n[a]\nsystem_default = b\n[b]\nGroups = unknown",
+        "providers = a\n[a]\nbase = b\n[b]\nactivate = 1",
+    ],
+    ids=["fedora", "group", "provider"],
+)
+def test_an_error_from_openssl_conf_names_the_variable(tree, tmp_path, policy):
+    path = tmp_path / "openssl.cnf"
+    path.write_text(f"openssl_conf = init\nconfig_diagnostics = 1\n[init]\n{policy}\n")
+    command = (tree / "etcdctl", "--endpoints=https://127.0.0.1:0", "ls")
+    output = run(*command, env={"OPENSSL_CONF": str(path), "ETCDCTL_API": "2"}, fails=True)
+    assert f"OPENSSL_CONF={path}" in output
+
+
+def test_a_member_that_openssl_conf_stops_names_the_variable(tree, tmp_path):
+    path = tmp_path / "openssl.cnf"
+    path.write_text("openssl_conf = a\n[a]\nproviders = b\n[b]\nbase = c\n[c]\nactivate = 1\n")
+    flags = [f"--{kind}-client-urls=https://127.0.0.1:0" for kind in ("listen", "advertise")]
+    command = (tree / "etcd", "--auto-tls", "--listen-peer-urls=http://127.0.0.1:0", *flags)
+    output = run(*command, env={"OPENSSL_CONF": str(path)}, cwd=tmp_path, fails=True)
+    assert f"OPENSSL_CONF={path}" in output
+    assert "Traceback" not in output
 
 
 def test_a_command_under_a_lock_gets_variables_of_any_name(tree: Path, tmp_path: Path) -> None:
@@ -185,7 +253,7 @@ def test_the_manual_the_scripts_and_the_licences_are_included(tree: Path) -> Non
 
 def test_no_binary_needs_more_than_the_libraries_of_rhel_8(tree: Path) -> None:
     binaries = [*tree.glob("python/bin/python*"), *tree.rglob("*.so"), *tree.rglob("*.so.*")]
-    headers = run("objdump", "-p", *binaries)
+    headers = run("objdump", "-p", *binaries, *tree.glob("bin/*"))
     limits = {"GLIBC": (2, 28), "GLIBCXX": (3, 4, 25), "CXXABI": (1, 3, 11), "GCC": (7, 0, 0)}
     for name, limit in limits.items():
         versions = re.findall(rf" {name}_([\d.]+)", headers)

@@ -68,7 +68,9 @@ _REASONS = {
         "docs/guides/members.md": ("uninstall",),
         "docs/runbooks/lost-folder.md": ("etcdpy init", "etcdpy install"),
     },
-    "tests/deploy/test_package.py tests its files": {"docs/start/install.md": ("make package",)},
+    "tests/deploy/test_package.py tests its files": {
+        "docs/start/install.md": ("make package", "tar -C")
+    },
     "needs systemd; tests/deploy/package.sh runs it": {
         "docs/start/production-cluster.md": ("make package",),
         "docs/guides/upgrade.md": ("apt-get install", "etcdpy init", "--restart ||", "--build"),
@@ -91,6 +93,9 @@ _REASONS = {
             *("etcdctl top", "1h ago", "--deleted 1235", " /config --since", "--deleted 907"),
             *("--api v2", "grep -h", "--index 16", "--api v3", "--rev 811"),
         ),
+    },
+    "tests/examples/test_lock_limits.py runs it": {
+        "docs/guides/curl.md": ("./lock.sh -n", "/raw/once/"),
     },
     "tests/examples/test_curl_scripts.py runs it": {
         "docs/guides/curl.md": (

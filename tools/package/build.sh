@@ -85,14 +85,15 @@ add_libraries() {
 }
 
 add_command() {
-    local folder
     ln -s "python$py" "$tree/python/bin/$1"
-    # etcd's tarball has its commands at the top. A link there could not explain that it was moved.
-    for folder in "" /bin; do
-        sed "s|@COMMAND@|$1|; s|@MODULE@|$2|; s|@FUNCTION@|$3|; s|@FOLDER@|$folder|; s|@NAME@|$name|" \
-            "$here/launcher.in" >"$tree$folder/$1"
-        chmod 755 "$tree$folder/$1"
-    done
+    sed "s|@MODULE@|$2|; s|@FUNCTION@|$3|" "$here/launcher.py.in" >"$tree/python/$1.py"
+    "$tools/bin/x86_64-conda-linux-gnu-gcc" -Os -s -Wall -Wextra -Werror -o "$tree/bin/$1" \
+        -DCOMMAND="\"$1\"" -DNAME="\"$name\"" -DSTAMP="\"$stamp\"" "$here/launcher.c"
+    # conda's compiler adds the build folder as an RPATH. Removing that alone would leave its text.
+    "$tools/bin/patchelf" --set-rpath / "$tree/bin/$1"
+    "$tools/bin/patchelf" --remove-rpath "$tree/bin/$1"
+    # etcd's tarball has its commands at the top. A link there would break when it is moved.
+    cp "$tree/bin/$1" "$tree"
 }
 
 add_documents() {
@@ -102,11 +103,11 @@ add_documents() {
     cp -r "$locks" "$tree/share"
     install_locked licences.txt "$work/licences" --no-deps
     records licences "$conda" "$tools" "$tree" "$work/licences"
-    # `etcdpy --version` prints this file.
+    # `etcdpy --version` prints this file, and the launcher recognises its build by the first line.
     "$python" -IB - >"$tree/python/etcdpy-package.txt" <<END
 import platform, ssl
 from cryptography.hazmat.backends.openssl import backend
-print("Package: $name (commit $commit)")
+print("$stamp")
 print("Bundled Python:", platform.python_version())
 print("Bundled OpenSSL for TLS:", ssl.OPENSSL_VERSION.split()[1])
 print("Bundled OpenSSL in cryptography:", backend.openssl_version_text().split()[1])
@@ -145,8 +146,12 @@ install_guard() {
 removal_guard() { guard_script removed 'Switch to another build first, or stop the member and run: rm /opt/etcdpy'; }
 
 pack_tar() {
-    tar -C "$tree/.." --sort=name --owner=0 --group=0 --mtime="@$SOURCE_DATE_EPOCH" \
-        -czf "$work/files/$name-linux-amd64.tar.gz" "$name"
+    # etcd's installers expect the archive's name. The link provides the path of the .deb and .rpm.
+    local folder=$name-linux-amd64
+    cp -al "$tree" "$work/$folder"
+    ln -s "$folder" "$work/$name"
+    tar -C "$work" --sort=name --owner=0 --group=0 --mtime="@$SOURCE_DATE_EPOCH" \
+        -czf "$work/files/$folder.tar.gz" "$folder" "$name"
 }
 
 pack_deb() {
@@ -179,7 +184,7 @@ Release: $build
 Summary: $summary
 License: Apache-2.0 and others
 AutoReqProv: no
-Requires: /bin/bash, libc.so.6(GLIBC_2.28)(64bit), libstdc++.so.6()(64bit)
+Requires: libc.so.6(GLIBC_2.28)(64bit), libstdc++.so.6()(64bit)
 %global __os_install_post %nil
 %global _build_id_links none
 %global _binary_payload w6.gzdio
@@ -209,6 +214,7 @@ commit=$(git rev-parse --short=8 HEAD)
 # Many commits have the same development version, and each needs its own folder.
 if [[ $version == *dev* ]]; then build=${BUILD:-$commit}; else build=${BUILD:-1}; fi
 name=etcdpy-$version-$build summary="An etcd server in Python, with its own interpreter"
+stamp="Package: $name (commit $commit)"
 tree=$work/root/opt/$name conda=$work/conda
 python=$tree/python/bin/python$py lib=$tree/python/lib/python$py
 site=$lib/site-packages
