@@ -16,6 +16,13 @@ from etcdpy.cli.etcdctl.parsing.monitor_table import MONITORING
 
 HELP: Final = Flag("help", False, "show this help", "h")
 
+_MAX_WAIT: Final = Flag(
+    "max-wait",
+    0,
+    "if given, exit with code 75 if another client still holds the lock after this time",
+    is_duration=True,
+)
+
 CONTEXT: Final = Flag(
     "context", "", "name of a saved set of global flags in ~/.config/etcdctl/contexts.yml"
 )
@@ -226,8 +233,7 @@ COMMANDS: Final = (
     Command("lock", "<lockname> [exec-command arg1 arg2 ...]",
             "Hold a lock while a command runs, or until interrupted if no command is given",
             "concurrency.lock.lock", (
-        Flag("max-wait", 0, "exit with code 75 if another client still holds the lock after this "
-             "time; 0 does not wait (default: no limit)", is_duration=True),
+        _MAX_WAIT,
         Flag("ttl", 10, "seconds after which the lock is released if this client dies"),
     )),
     Command("elect", "<election-name> [proposal]",
@@ -299,6 +305,7 @@ COMMANDS: Final = (
 EXTENSION_FLAGS: Final = {
     "": (CONTEXT,),
     "get": GET_FLAGS,
+    "lock": (_MAX_WAIT,),
     "put": PUT_FLAGS,
     "del": DELETE_FLAGS,
     "watch": STATE_FLAGS,
