@@ -8,6 +8,7 @@ from typing import Any, TypeVar
 from etcdpy.base.lazy import ssl
 from etcdpy.base.lookups import Lookup, address_of, start_lookup
 from etcdpy.base.loops import running_loop
+from etcdpy.base.system.tcp_options import detect_vanished_server
 
 _P = TypeVar("_P", bound=asyncio.BaseProtocol)
 
@@ -39,13 +40,20 @@ async def dial(
     make_protocol: Callable[[], _P], host: str, port: int, **options: Any
 ) -> tuple[asyncio.Transport, _P]:
     """Like the loop's `create_connection`. With TLS, pass `server_hostname`. Raises: OSError."""
+
+    async def connect(ip: str) -> tuple[asyncio.Transport, _P]:
+        loop = running_loop()
+        transport, protocol = await loop.create_connection(make_protocol, ip, port, **options)
+        if not transport.is_closing() and (sock := transport.get_extra_info("socket")):
+            detect_vanished_server(sock)
+        return transport, protocol
+
     *others, last = await resolve(host)
-    loop = running_loop()
     for ip in others:
         try:
-            return await loop.create_connection(make_protocol, ip, port, **options)
+            return await connect(ip)
         except OSError as error:
             # After a failed TLS handshake, the error of the next address would hide the cause.
             if options.get("ssl") and isinstance(error, ssl.SSLError):
                 raise
-    return await loop.create_connection(make_protocol, last, port, **options)
+    return await connect(last)

@@ -125,6 +125,7 @@ PREREQUISITES = (
     Prerequisite("micromamba", ["release"], "command -v micromamba", "see docs/start/install.md"),
     _debian("rpm", "command -v rpmbuild", ["release"]),
     _debian("iproute2", "command -v ip"),
+    _debian("nftables", "command -v nft"),
     _debian("nghttp2-client", "command -v h2load"),
     _debian("systemd", "command -v systemd-analyze"),
     _debian("default-jdk-headless", "command -v javac", ["acceptance-*"]),

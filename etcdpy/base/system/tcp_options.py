@@ -15,6 +15,9 @@ from contextlib import suppress
 
 #: The idle time before the first probe, and the interval between probes, as in Go.
 KEEPALIVE_S = 30
+#: The same for an outgoing connection, and how long its server's machine may stay silent. macOS has
+#: no option for the latter, but its default of 8 probes takes as long.
+_SERVER_PROBE_S, _SERVER_SILENCE_MS_MAX = 5, 45_000
 #: A client that has closed its side of the connection, as `nc -N` does, may still be reading. If
 #: the server has not begun its request after this time, the client is taken to have left.
 HALF_CLOSE_WAIT_S = 5
@@ -33,17 +36,29 @@ def _find_keepalive_options() -> tuple[int, ...]:
 _KEEPALIVE_OPTIONS = _find_keepalive_options()
 _NOTSENT_LOWAT: int = getattr(socket, "TCP_NOTSENT_LOWAT", 25 if sys.platform == "linux" else 0)
 _MACOS_SO_NWRITE = 0x1024
+_LINUX_TCP_USER_TIMEOUT = 18
 _LINUX_TCP_INFO, _LINUX_CLOSE, _LINUX_CLOSE_WAIT = 11, 7, 8
 #: `tcpi_state` and `tcpi_last_data_recv` of Linux's `struct tcp_info`.
 _STATE_AND_SILENCE_MS = struct.Struct("B51xI")
 
 
-def enable_keepalive(connection: socket.socket) -> None:
+def enable_keepalive(connection: socket.socket, interval_s: int = KEEPALIVE_S) -> None:
     """Make the kernel detect a vanished peer. Does nothing for a Unix socket. Raises: OSError."""
     if connection.family in (socket.AF_INET, socket.AF_INET6):
         connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
         for option in _KEEPALIVE_OPTIONS:
-            connection.setsockopt(socket.IPPROTO_TCP, option, KEEPALIVE_S)
+            connection.setsockopt(socket.IPPROTO_TCP, option, interval_s)
+
+
+def detect_vanished_server(connection: socket.socket) -> None:
+    """Make an outgoing connection fail once the server's machine has been silent for 45 seconds."""
+    with suppress(OSError):  # a Unix socket, or one that has already been reset
+        enable_keepalive(connection, _SERVER_PROBE_S)
+        if sys.platform == "linux":
+            # Unacknowledged data suspends the probes, and would be retransmitted for 15 minutes.
+            connection.setsockopt(
+                socket.IPPROTO_TCP, _LINUX_TCP_USER_TIMEOUT, _SERVER_SILENCE_MS_MAX
+            )
 
 
 def limit_unsent(connection: socket.socket, bytes_max: int) -> None:

@@ -15,6 +15,7 @@ from etcdpy.base.go.addresses import without_zone
 from etcdpy.base.go.os_errors import describe_dial
 from etcdpy.base.lazy import ssl
 from etcdpy.base.lookups import LookupTimeoutError, address_of, start_lookup
+from etcdpy.base.system.tcp_options import detect_vanished_server
 from etcdpy.http.grpc.endpoints import Endpoint, tls_or_default
 
 _READ_BYTES = 256 * 1024
@@ -184,6 +185,7 @@ def _connect(server: Server, deadline_s: float | None, step_s: float | None) -> 
             with ExitStack() as stack:
                 plain = stack.enter_context(socket.socket(family))
                 plain.settimeout(_timeout_s(deadline_s, step_s))
+                detect_vanished_server(plain)  # this also limits the dial
                 plain.connect(address)
                 if not server.socket_path:
                     plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -294,6 +296,8 @@ class _Connection:
             self._socket.settimeout(_timeout_s(self.deadline_s, self._silence_s))
             yield
         except TimeoutError as error:
+            if error.errno:  # from the kernel: none of the caller's limits has expired
+                raise HttpError("read: connection timed out", error) from None
             raise HttpError("i/o timeout", error, is_timeout=True) from None
         except OSError as error:
             raise HttpError("EOF", error) from None

@@ -15,6 +15,7 @@ from etcdpy.base.go.os_errors import reason_of
 from etcdpy.base.lazy import ssl
 from etcdpy.base.lookups import Address, Lookup, LookupTimeoutError, address_of, start_lookup
 from etcdpy.base.system.real_clock import monotonic
+from etcdpy.base.system.tcp_options import detect_vanished_server
 from etcdpy.client.core.balancer import CONNECT_TIMEOUT_S
 from etcdpy.client.core.cancellation import WakeupPipe
 from etcdpy.client.core.options import ChannelOptions, TlsSource
@@ -223,6 +224,7 @@ class SocketConnection:
         if not self._is_connected:
             _check(self._socket.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR))
             self._is_connected = True
+            detect_vanished_server(self._socket)
             context = context_for(self._endpoint, self._tls() if callable(self._tls) else self._tls)
             if context is None:
                 return True

@@ -164,7 +164,7 @@ class Registry:
 @asynccontextmanager
 async def open_registry(base: "yarl.URL", proxy: "yarl.URL | None") -> AsyncIterator[Registry]:
     """Yield a client for the server at `base`."""
-    async with open_session(CONNECT_TIMEOUT_S) as session:
+    async with open_session(CONNECT_TIMEOUT_S, has_watches=True) as session:
         yield Registry(session, base, proxy, base.scheme != "https" or ClientTls().context())
 
 

@@ -16,7 +16,6 @@ from urllib.parse import urlsplit
 from etcdpy.base.dialing import dial
 from etcdpy.base.go.addresses import without_zone
 from etcdpy.base.go.urls import TLS_SCHEMES
-from etcdpy.base.system.tcp_options import enable_keepalive
 from etcdpy.cluster.peers.failures import describe_request_error
 from etcdpy.http.http1.receiver import BodyPart
 from etcdpy.http.tls.contexts import ClientTls
@@ -161,11 +160,8 @@ class UpstreamConnection(asyncio.Protocol):
     # Called by the transport
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Store the transport and enable TCP keep-alive."""
+        """Store the transport."""
         self._transport = cast(asyncio.Transport, transport)
-        sock = transport.get_extra_info("socket")
-        if sock is not None:
-            enable_keepalive(sock)
 
     def data_received(self, data: bytes) -> None:
         """Parse the received part of the response."""
