@@ -2,7 +2,7 @@
 #
 #   make run        a member on 127.0.0.1:2379 with the console; ARGS='--name a' adds flags
 #   make cluster    the three members of the Procfile; ARGS=infra2 starts one of them again
-#   make test       the quick tests; ARGS='tests/tree -x' selects, and TIER=all adds the others
+#   make test       the quick tests; ARGS='tests/tree -x' runs those whole, and TIER=all everything
 #   make check      formatting, lint, types, import rules and the manual's links
 #   make docs       the manual as a website with search, in build/site
 #   make schema     rewrite config.schema.json, config.example.yml and the flag tables
@@ -92,7 +92,7 @@ cluster: $(RUN_STAMP) $(RUN_FROM:%=%/.ready)
 	@$(RUN_PATH) PATH="$(abspath $(BIN)):$$PATH" exec $(BIN)/python tools/cluster.py $(ARGS)
 
 test: $(DEV_STAMP) $(BUILT)
-	$(IN) $(PYTEST) -n $(JOBS) --dist worksteal --tier $(TIER) $(ARGS)
+	$(IN) $(PYTEST) -n $(JOBS) --dist worksteal --focus --tier $(TIER) $(ARGS)
 
 # Each module runs in one worker, so that its fixtures are set up and counted once.
 costs: $(DEV_STAMP)

@@ -38,7 +38,7 @@ from tests.harness.templates import is_template  # noqa: E402
 from tests.harness.timers import steady_by_default  # noqa: E402
 from tests.server.console.browser import is_shared_browser  # noqa: E402
 
-pytest_plugins = ("tests.tiers.plugin", "tests.harness.stalls")
+pytest_plugins = ("tests.tiers.plugin", "tests.harness.skips", "tests.harness.stalls")
 
 # Hypothesis's defaults fail a test on a busy machine, and draw new examples in each run.
 _UNTIMED = settings(deadline=None, suppress_health_check=[HealthCheck.too_slow], print_blob=True)

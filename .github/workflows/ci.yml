@@ -9,8 +9,11 @@ jobs:
   test:
     runs-on: ubuntu-latest
     # .ci/run installs etcd, Chromium and the other test tools from Debian, which needs root.
-    container: debian:12
-    timeout-minutes: 45
+    container:
+      image: debian:12
+      # Tests mount file systems and create networks. An overlay needs a /tmp that is no overlay.
+      options: --privileged --volume /tmp
+    timeout-minutes: 60
     steps:
       # Without git, the checkout has no history, which the upgrade tests need.
       - run: apt-get update && apt-get install --yes --no-install-recommends ca-certificates git

@@ -53,6 +53,7 @@ Faults:
 - `forged_log`: changes a value in the log, with valid checksums.
 - `unknown_peer`: Raft messages that no correct member sends.
 - `interrupts`: Ctrl-C during a blocking call.
+- `skips`: the option `--strict-skips`.
 - `stalls`: the option `--stall-members`.
 - `stall_process`: the process behind `stalls`.
 - `soak`: the duration and the seeds of fault campaigns.

@@ -1,7 +1,7 @@
 """Which cases of a test each tier runs.
 
-A tier gives each test a budget of CPU time, in seconds of the machine that wrote `costs.txt`. A
-test with more cases than fit runs a sample: the first, the last and others at even distances.
+`make test` gives each test a budget of CPU time, in seconds of the machine that wrote `costs.txt`,
+and runs the first cases that fit. CI runs all the others.
 """
 
 from collections.abc import Sequence
@@ -12,12 +12,9 @@ from tests.tiers.costs import Costs
 
 Case = TypeVar("Case")
 
-#: A case that costs less runs in every tier, and so does a test that has not been measured yet.
+#: A case that costs less runs in `make test`, and so does a test that has not been measured yet.
 FREE_S = 0.04
 QUICK_BUDGET_S = 0.12
-CI_BUDGET_S = 4.0
-#: However long they take, CI runs a test's first and last cases, unless one costs more than this.
-CI_CASE_S_MAX = 12.0
 
 #: The tests that `make test` runs whole, whatever they cost, because they protect the guarantees
 #: or end a checklist for contributors.
@@ -40,25 +37,11 @@ ALWAYS = tuple(
         "tree/test_state_machine.py::test_tree_agrees_with_naive_model",
     )
 )
-#: The tests that CI runs whole. Each of their cases guards against another bug.
-WHOLE_IN_CI = (
-    "tests/simulation/whole/test_whole.py::test_directed_scenario",
-    "tests/simulation/test_directed.py::",
-    "tests/simulation/test_fixed_seeds.py::",
-    "tests/store/",  # a crash point or a flipped byte that is left out may lose data
-    "tests/integration/undo/test_seeds.py::",
-    "tests/integration/storage/test_faults.py::",
-    "tests/integration/test_upgrade_with_v2_load.py::test_a_rolling_upgrade_loses_no_write",
-    "tests/cli/etcdctl/test_recorded.py::",
-    "tests/style/test_compiled_narrowing.py::",
-    "tests/style/test_examples.py::",
-)
 
 
 class Tier(StrEnum):
     QUICK = "quick"  # `make test`
     CI = "ci"  # what CI adds
-    REST = "rest"  # what only `make qualify` runs
     ALL = "all"
 
 
@@ -70,28 +53,7 @@ def choose(test: str, cases: Sequence[Case], tier: Tier, costs: Costs) -> Sequen
     """Return the cases of a test that are in a tier."""
     cost_s = costs.get(test, 0.0)
     if cost_s == 0.0 or test.startswith(ALWAYS):
-        quick_count = ci_count = len(cases)
-    elif cost_s is None:  # it needs a program that the measuring machine lacked, such as Go
-        quick_count, ci_count = 0, len(cases)
-    else:
-        quick_count, ci_count = int(QUICK_BUDGET_S / cost_s), max(2, int(CI_BUDGET_S / cost_s))
-        if test.startswith(WHOLE_IN_CI):
-            ci_count = len(cases)
-        elif cost_s > CI_CASE_S_MAX:
-            ci_count = 0
-    low, high = {
-        Tier.QUICK: (0, quick_count),
-        Tier.CI: (quick_count, ci_count),
-        Tier.REST: (ci_count, len(cases)),
-        Tier.ALL: (0, len(cases)),
-    }[tier]
-    return [cases[position] for position in sorted(_spread(len(cases))[low:high])]
-
-
-def _spread(count: int) -> list[int]:
-    """Return all positions: the first, the last, and then always the middles between them."""
-    order, parts = dict.fromkeys((0, count - 1)), 2
-    while len(order) < count:
-        order |= dict.fromkeys((count - 1) * part // parts for part in range(1, parts, 2))
-        parts *= 2
-    return list(order)
+        count = len(cases)
+    else:  # without a cost, it needs a program that the measuring machine lacked, such as Go
+        count = int(QUICK_BUDGET_S / cost_s) if cost_s else 0
+    return list({Tier.QUICK: cases[:count], Tier.CI: cases[count:], Tier.ALL: cases}[tier])
