@@ -12,10 +12,9 @@ from etcdpy.pb import rpc_pb2
 from etcdpy.server.v3.gateway.paths import METHODS
 from tests.conformance.v3.permission_matrix import PASSWORD, Caller
 from tests.conformance.v3.player import Player
-from tests.conformance.v3.recordings import Script
 from tests.harness.client import Connection
 from tests.harness.process import Member
-from tests.integration.permissions import ANY, KEY, LEASE, ROUTES, RPCS, Needs
+from tests.integration.permissions import ANY, KEY, LEASE, ROUTES, Needs
 
 #: Root is last, because its requests may revoke the lease or disable authentication.
 CALLERS = ANONYMOUS, PLAIN, PERMITTED, ROOT = "anonymous", "plain", "permitted", "root"
@@ -34,6 +33,7 @@ ACCEPTED = {
 #: The statuses that reject an HTTP request, where they are not 401.
 REJECTING = {Needs.PEER: (412, 505), Needs.JOIN: (403,)}
 REJECTION = re.compile("user name is empty|permission denied|invalid auth token|needs the root")
+SECRET = "a-secret-value"
 RANGE_STREAM = "/etcdserverpb.KV/RangeStream"  # neither the JSON gateway nor the gRPC proxy has it
 REQUESTS = {target.path: target.request for target in METHODS.values()}
 REQUESTS[RANGE_STREAM] = rpc_pb2.RangeRequest
@@ -91,33 +91,13 @@ class AuthSetup:
         """Make sure that the lease and its key exist."""
         with suppress(grpc.RpcError):
             self.asker.ask("Lease/LeaseGrant", {"ID": LEASE, "TTL": 600}, ROOT)
-        self.asker.ask("KV/Put", {"key": KEY, "lease": LEASE}, ROOT)
+        self.asker.ask("KV/Put", {"key": KEY, "value": SECRET, "lease": LEASE}, ROOT)
 
     def headers(self, caller: str) -> dict[str, str]:
         return {"authorization": self.tokens[caller]} if caller in self.tokens else {}
 
     def expected(self, needs: Needs) -> list[str]:
         return ACCEPTED[self.api].get(needs, list(CALLERS))
-
-    def mismatches(self, paths, call) -> list[tuple[object, ...]]:
-        """Return the RPCs whose accepted callers differ from the declaration.
-
-        `call` makes one call and returns its error.
-        """
-        script, found = Script(), []
-        script.saved["peer_url"] = self.member.peer_url
-        for path in paths:
-            for needs, fields in RPCS[path]:
-                request = script.fill(REQUESTS.get(path, rpc_pb2.StatusRequest)(), fields)
-                errors = {who: call(path, request, self.headers(who)) for who in CALLERS}
-                accepted = [who for who in CALLERS if not REJECTION.search(errors[who])]
-                if accepted != self.expected(needs) or "unknown method" in errors[ROOT]:
-                    found.append((path, fields, errors))
-                if path.endswith("/LeaseRevoke"):
-                    self.add_lease()
-                if path.endswith("/AuthDisable") and self.api == "v3":
-                    self.enable()
-        return found
 
 
 def http_requests() -> Iterator[tuple[str, str, str, Needs]]:

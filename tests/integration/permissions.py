@@ -115,6 +115,40 @@ RPCS = {
     "/etcdpy.Maintenance/ApiStatus": [Rpc(Needs.NOTHING, {})],
 }
 
+_PREFIX = {"key": "z/", "range_end": "z0"}
+_EXISTS = {"key": KEY, "target": "MOD", "result": "GREATER", "mod_revision": 0}
+_IS_NEW = {"key": "y", "target": "MOD", "mod_revision": 0}
+#: More requests that need `V3_KEYS`. Each takes its own path through the KV service.
+KV_VARIANTS = {
+    "/etcdserverpb.KV/Range": [
+        {"key": KEY, "serializable": True},
+        _PREFIX,
+        {**_PREFIX, "serializable": True},
+        {**_PREFIX, "count_only": True},
+    ],
+    "/etcdserverpb.KV/Put": [{"key": KEY, "lease": LEASE, "ignore_value": True, "prev_kv": True}],
+    "/etcdserverpb.KV/DeleteRange": [{**_PREFIX, "prev_kv": True}],
+    "/etcdserverpb.KV/Txn": [
+        {"compare": [_EXISTS]},
+        {"success": [{"request_range": {"key": KEY, "serializable": True}}]},
+        {"success": [{"request_txn": {"success": [{"request_range": _PREFIX}]}}]},
+        {"compare": [_IS_NEW], "success": [{"request_put": {"key": "y"}}]},
+        {"compare": [_IS_NEW], "success": [{"request_delete_range": {"key": "y"}}]},
+    ],
+}
+#: The same for `V2_KEYS`. The key `a` was set at `{index}`, so no request waits.
+V2_VARIANTS = [
+    ("GET", "/v2/keys/%61"),
+    ("GET", "/v2/keys/?recursive=true"),
+    ("GET", "/v2/keys/a?quorum=true"),
+    ("GET", "/v2/keys/a?after=0"),
+    ("GET", "/v2/keys/a?wait=true&waitIndex={index}"),
+    ("GET", "/v2/keys/a?wait=true&stream=true&waitIndex={index}"),
+    ("GET", "/v2/raw/a?after=0"),
+    ("PUT", "/v2/keys/a?prevValue=other"),
+    ("DELETE", "/v2/keys/a?prevValue=other"),
+]
+
 #: Stands for all methods, in a route whose handler checks the method itself.
 ANY = "*"
 _GET = {"GET": Needs.NOTHING}

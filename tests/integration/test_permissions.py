@@ -1,10 +1,13 @@
 """Every HTTP route and RPC has a declared permission, and running members enforce exactly that.
 
-One member has only v3 authentication enabled and one only v2's. Each request is made without
-credentials, as a user without permissions, as a user with a permission on the keys, and as root.
+One member has only v3 authentication enabled and one only v2's. Each request is made in each form:
+without credentials, as a user without the permission, and as one with it.
 """
 
+from base64 import b64encode
 from collections.abc import Iterator
+from functools import partial
+from urllib.parse import urlsplit
 
 import grpc
 import pytest
@@ -17,54 +20,198 @@ from etcdpy.server.v2.routes import Routes
 from etcdpy.server.v3.gateway.entry import PREFIXES
 from etcdpy.server.v3.gateway.paths import METHODS
 from tests.conformance.v3.player import Player
-from tests.harness.client import Connection
+from tests.conformance.v3.recordings import Script
+from tests.harness.certificates import Authority
+from tests.harness.client import FORM, Connection
 from tests.harness.deadlines import DEADLINE_S
 from tests.harness.ports import free_port
-from tests.harness.process import Kind, Member
-from tests.harness.proxy import GrpcProxy
+from tests.harness.process import Kind, Member, wait_until
+from tests.harness.proxy import GrpcProxy, Proxy
+from tests.integration import request_forms as forms
 from tests.integration.auth_setup import (
+    ANONYMOUS,
     CALLERS,
     RANGE_STREAM,
     REJECTING,
+    REJECTION,
     REQUESTS,
+    ROOT,
+    SECRET,
     AuthSetup,
     http_requests,
 )
-from tests.integration.permissions import ANY, ROUTES, RPCS, Needs
+from tests.integration.permissions import ANY, KV_VARIANTS, ROUTES, RPCS, V2_VARIANTS, Needs
 from tests.server.proxy.grpc.proxied import Proxied, run
+
+WRONG = {"v2": "Basic " + b64encode(b"root:wrong").decode(), "v3": "NotAValidToken.1"}
+HTTP_1 = (
+    forms.short,
+    forms.late,
+    forms.chunked,
+    forms.expect_continue,
+    forms.large,
+    forms.http_1_0,
+)
+BODIES = {
+    "/v2/auth/users/a": b'{"user":"a","password":"p"}',
+    "/v2/auth/roles/a": b'{"role":"a"}',
+}
 
 
 @pytest.fixture(scope="module", params=["v3", "v2"])
 def auth_setup(request, tmp_path_factory) -> Iterator[AuthSetup]:
-    metrics_url = f"http://127.0.0.1:{free_port()}"
+    metrics_url, tls_url = f"http://127.0.0.1:{free_port()}", f"https://127.0.0.1:{free_port()}"
     directory = tmp_path_factory.mktemp(request.param)
     (directory / "token").write_text("a join token for this test")
-    flags = ("--bcrypt-cost=4", "--discovery-service", "--log-level=debug", "--auto-repair")
-    flags += (f"--join-token-file={directory / 'token'}",)
+    flags = ["--bcrypt-cost=4", "--discovery-service", "--log-level=debug", "--auto-repair"]
+    flags += [f"--join-token-file={directory / 'token'}", f"--listen-metrics-urls={metrics_url}"]
+    flags += Authority(directory).issue("server", "server").flags()
+    member = Member(Kind.ETCDPY, directory, *flags)
+    member.options += (f"--listen-client-urls={member.client_url},{tls_url}",)
     with (
-        Member(Kind.ETCDPY, directory, *flags, f"--listen-metrics-urls={metrics_url}") as member,
+        member,
         Player(member.start().client_url) as player,
+        Proxy(Kind.ETCDPY, directory / "v2-proxy", [member]) as v2_proxy,
+        GrpcProxy(Kind.ETCDPY, directory / "grpc-proxy", [member]) as grpc_proxy,
     ):
-        yield AuthSetup(request.param, member, metrics_url, player)
+        setup = AuthSetup(request.param, member, metrics_url, player)
+        setup.urls["tls"] = tls_url
+        # This waits for the proxy's `/health`, which therefore has to work without a token.
+        setup.urls["grpc_proxy"] = grpc_proxy.start().client_url
+        setup.urls["v2_proxy"] = v2_proxy.start().client_url
+        wait_until(v2_proxy.endpoints_are_known, DEADLINE_S, "the proxy's endpoints")
+        yield setup
 
 
-def grpc_mismatches(auth_setup: AuthSetup, url: str, paths=RPCS) -> list[tuple[object, ...]]:
-    with grpc.insecure_channel(url.partition("://")[2]) as channel:
+def ask_v2_as_root(setup, method, form=None):
+    with setup.member.connect() as connection:
+        return connection.request(method, "/v2/keys/a", form, setup.headers(ROOT))
 
-        def call(path, request, headers) -> str:
+
+def store_secrets(setup):
+    """Set a key in each API, and return the v2 index."""
+    setup.add_lease()
+    response = ask_v2_as_root(setup, "PUT", {"value": SECRET})
+    assert response.status in (200, 201)
+    return response.index
+
+
+def read_state(setup):
+    """The v2 index also counts the changes of members, and of v2's users and roles."""
+    names = ("Auth/AuthStatus", "Lease/LeaseLeases", "Maintenance/Alarm")  # with the revision
+    return ask_v2_as_root(setup, "GET").index, [setup.asker.ask(name, {}, ROOT) for name in names]
+
+
+# Each of `routes`, `rpcs` and `gateway` yields rows: a name, what the request needs, and a function
+# that sends it with the given headers, and returns whether it was denied and the response.
+
+
+def routes(setup, port, form):
+    def send(method, target, needs, headers):
+        body = BODIES.get(target, b"value=1") if method in ("PUT", "POST") else b""
+        headers = {**headers, "content-type": FORM}
+        status, text = form(forms.Request(number, method, target, headers, body))
+        return status in REJECTING.get(needs, (401,)), f"{status} {text}"
+
+    number, index = urlsplit(setup.urls[port]).port, store_secrets(setup)
+    table = port if port in ROUTES else "client"
+    rows = [row[1:] for row in http_requests() if row[0] == table]
+    if table == "client":
+        rows += [(method, path.format(index=index), Needs.V2_KEYS) for method, path in V2_VARIANTS]
+    for method, target, needs in rows:
+        yield f"{method} {target}", needs, partial(send, method, target, needs)
+
+
+def messages(setup, path):
+    script = Script()
+    script.saved["peer_url"] = setup.member.peer_url
+    variants = [(Needs.V3_KEYS, fields) for fields in KV_VARIANTS.get(path, ())]
+    for needs, fields in RPCS[path] + variants:
+        yield needs, script.fill(REQUESTS.get(path, rpc_pb2.StatusRequest)(), fields)
+
+
+def rpcs(setup, port, _form):
+    def send(path, message, headers):
+        with grpc.insecure_channel(urlsplit(setup.urls[port]).netloc) as channel:
             responses = channel.unary_stream(path)(
-                request.SerializeToString(), metadata=tuple(headers.items()), timeout=DEADLINE_S
+                message.SerializeToString(), metadata=tuple(headers.items()), timeout=DEADLINE_S
             )
             try:
-                first = next(responses)
+                text = next(responses).decode(errors="replace")
             except grpc.RpcError:
                 assert responses.code() != grpc.StatusCode.DEADLINE_EXCEEDED, path
-                return responses.details()
-            responses.cancel()
-            is_watch = path == "/etcdserverpb.Watch/Watch"
-            return rpc_pb2.WatchResponse.FromString(first).cancel_reason if is_watch else ""
+                text = responses.details()
+        assert "unknown method" not in text
+        return bool(REJECTION.search(text)), text
 
-        return auth_setup.mismatches(paths, call)
+    for path in RPCS:
+        if (port, path) != ("grpc_proxy", RANGE_STREAM):
+            for needs, message in messages(setup, path):
+                yield path, needs, partial(send, path, message)
+
+
+def gateway(setup, port, form, prefix="/v3"):
+    def send(target, body, headers):
+        _, text = form(forms.Request(number, "POST", target, headers, body))
+        return bool(REJECTION.search(text)), text
+
+    number = urlsplit(setup.urls[port]).port
+    for name, method in METHODS.items():
+        for needs, message in messages(setup, method.path):
+            body = MessageToJson(message, indent=None).encode()
+            yield method.path, needs, partial(send, f"{prefix}/{name}", body)
+
+
+def beta_gateway(setup, port, form):
+    return gateway(setup, port, form, "/v3beta")
+
+
+@pytest.mark.parametrize(
+    ("list_rows", "port", "form"),
+    [
+        *((rows, "client", form) for rows in (routes, gateway) for form in HTTP_1),
+        (routes, "tls", forms.http_2),
+        (routes, "v2_proxy", forms.short),
+        (routes, "v2_proxy", forms.chunked),
+        (routes, "peer", forms.short),
+        (routes, "metrics", forms.short),
+        (gateway, "tls", forms.http_2),
+        (gateway, "client", forms.websocket),
+        (gateway, "v2_proxy", forms.short),
+        (beta_gateway, "client", forms.short),
+        (rpcs, "client", None),
+        (rpcs, "grpc_proxy", None),
+    ],
+)
+def test_each_request_needs_what_is_declared(auth_setup, list_rows, port, form):
+    setup = auth_setup
+    rows = list(list_rows(setup, port, form))
+    is_basic = form in (forms.short, None)
+    if not is_basic:  # to save time, leave out what any client may do
+        rows = [row for row in rows if ANONYMOUS not in setup.expected(row[1])]
+    disabling = {"v2": "DELETE /v2/auth/enable", "v3": "/etcdserverpb.Auth/AuthDisable"}[setup.api]
+    for name, needs, send in rows:
+        for caller in setup.expected(needs)[: None if is_basic else 1]:
+            is_denied, text = send(setup.headers(caller))
+            assert not is_denied, (name, send.args, caller, text)
+        if name == disabling:
+            setup.enable()
+        elif name.endswith(("/LeaseRevoke", "/DeleteRange")):
+            setup.add_lease()
+
+    store_secrets(setup)
+    before = read_state(setup)
+    for name, needs, send in rows:
+        accepted = setup.expected(needs)
+        denied = [setup.headers(caller) for caller in CALLERS if caller not in accepted]
+        if ANONYMOUS not in accepted and (is_basic or needs is Needs.V2_KEYS):
+            denied.append({"authorization": WRONG[setup.api]})
+        for headers in denied:
+            is_denied, text = send(headers)
+            assert is_denied, (name, send.args, headers, text)
+            assert SECRET not in text
+            assert b64encode(SECRET.encode()).decode() not in text
+    assert read_state(setup) == before
 
 
 def test_every_http_route_has_a_declared_permission() -> None:
@@ -104,49 +251,6 @@ def test_the_gateway_and_the_grpc_proxy_serve_only_declared_rpcs() -> None:
         path for path, methods in ROUTES["client"].items() if Needs.RPC in methods.values()
     ]
     assert to_gateway == [prefix.decode() for prefix in PREFIXES]
-
-
-def test_rpcs_need_what_is_declared(auth_setup: AuthSetup) -> None:
-    assert not grpc_mismatches(auth_setup, auth_setup.member.client_url)
-
-
-def test_rpcs_need_the_same_through_the_grpc_proxy(auth_setup: AuthSetup, tmp_path) -> None:
-    """The harness waits for the proxy's `/health`, which therefore has to work without a token."""
-    served = [path for path in RPCS if path != RANGE_STREAM]
-    with GrpcProxy(Kind.ETCDPY, tmp_path, [auth_setup.member]) as proxy:
-        assert not grpc_mismatches(auth_setup, proxy.start().client_url, served)
-
-
-@pytest.mark.parametrize("prefix", ["/v3", pytest.param("/v3beta", marks=pytest.mark.soak)])
-def test_rpcs_need_the_same_through_the_json_gateway(auth_setup: AuthSetup, prefix: str) -> None:
-    for name, target in METHODS.items():
-
-        def call(_path, request, headers, route=f"{prefix}/{name}") -> str:
-            with (
-                Connection(auth_setup.member.client_url) as connection,
-                connection.open("POST", route, MessageToJson(request), headers) as response,
-            ):
-                return response.readline().decode()
-
-        assert not auth_setup.mismatches([target.path], call), name
-
-
-def test_http_routes_need_what_is_declared(auth_setup: AuthSetup) -> None:
-    found = []
-    for port, method, path, needs in http_requests():
-        statuses = {}
-        for caller in CALLERS:
-            with Connection(auth_setup.urls[port]) as connection:
-                statuses[caller] = connection.request(
-                    method, path, "", auth_setup.headers(caller)
-                ).status
-        rejected = REJECTING.get(needs, (401,))
-        accepted = [caller for caller in CALLERS if statuses[caller] not in rejected]
-        if accepted != auth_setup.expected(needs):
-            found.append((port, method, path, statuses))
-        if (auth_setup.api, method, path) == ("v2", "DELETE", "/v2/auth/enable"):
-            auth_setup.enable()
-    assert not found
 
 
 def test_no_token_is_logged(auth_setup: AuthSetup) -> None:
