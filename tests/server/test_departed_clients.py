@@ -66,6 +66,18 @@ def test_a_starting_member_forgets_a_request_at_once():
         check_that_nothing_is_left(server)
 
 
+@pytest.mark.parametrize("method", [b"DELETE", b"PUT", b"POST"])
+def test_a_starting_member_does_not_take_a_write_without_a_body_for_a_read(monkeypatch, method):
+    monkeypatch.setattr("etcdpy.server.router._HALF_CLOSE_NS_MAX", 10**15)
+    with ServerThread(is_ready=False) as server, send(server, request(method, PATH)) as sock:
+        held = server.server._held
+        sock.shutdown(socket.SHUT_WR)
+        wait_for(lambda: server.call(lambda: all(one.connection.is_half_closed for one in held)))
+        assert not held
+        server.call(server.server.set_ready)
+        assert read_all(sock) == b""
+
+
 def test_a_starting_member_keeps_the_read_of_a_client_that_half_closes_at_once(monkeypatch):
     monkeypatch.setattr("etcdpy.server.router._HALF_CLOSE_NS_MAX", 10**15)
     with ServerThread(is_ready=False) as server, send(server, request()) as sock:

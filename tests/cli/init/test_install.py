@@ -231,6 +231,22 @@ def test_a_crash_loop_is_a_failure_and_a_due_restart_is_not_forgotten(machine):
     assert "needs no restart" in machine.install("prod/db1")
 
 
+def test_a_changed_unit_needs_a_restart(machine):
+    machine.install("prod/db1")
+    machine.set_service("active", "success", InvocationID="a")
+    assert "needs no restart" in machine.install("prod/db1")
+    unit = Path("prod/db1/etcdpy.service")
+    unit.write_text(unit.read_text().replace("#WatchdogSec", "WatchdogSec"))
+    assert "systemctl restart etcdpy" in machine.install("prod/db1")
+
+
+def test_a_unit_that_is_newer_than_the_process_needs_a_restart(machine):
+    machine.install("prod/db1")
+    machine.settings.write_text("")  # like the environment of the mock's process
+    machine.set_service("active", "success", InvocationID="a", ExecMainStartTimestampMonotonic=1)
+    assert "systemctl restart etcdpy" in machine.install("prod/db1")
+
+
 def test_a_prepared_member_is_enabled_by_its_first_start(machine):
     machine.set_service("inactive", "success", UnitFileState="disabled")
     for words in (["--no-start"], []):
