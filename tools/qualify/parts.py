@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 #: The first and the last of `VERSIONS` in the Makefile.
 OLDEST, NEWEST = "3.11", "3.14"
 #: The limit for the sum of the stages' budgets, on two cores.
-TOTAL_MINUTES_MAX = 185
+TOTAL_MINUTES_MAX = 210
 #: How long a campaign starts new rounds. The rest of its budget is for the last round.
 CAMPAIGN_S = 240
 
@@ -191,6 +191,15 @@ _NAMED_STAGES = (
         _soak("console", 9, "tests/server/console", jobs=2, variables=_ONE_CASE),
         _soak("manual", 9, "tests/style", jobs=2),
         _simulate("undo", 9, "tests.integration.undo --first $QUALIFY_SEED --time 240", "seeds"),
+    ),
+    (
+        _simulate("fuzzer", 22, "tests.fuzz --seed $QUALIFY_SEED --time 1200", "inputs"),
+        _simulate(
+            "lasting",
+            22,
+            "tests.simulation.whole --first $QUALIFY_SEED --lasting --seeds 12",
+            r"seeds, \d+ cases",
+        ),
     ),
     # Alone, because it compares times. Repeating a long last case takes up to four minutes.
     (
