@@ -163,6 +163,10 @@ def test_every_wait_notices_a_vanished_machine(network):
     for port in PROXIES:
         shell.run(f"{CURL} http://127.0.0.1:{port}/health")
     shell.start("idle", f"ETCDCTL_API=2 {ETCDCTL} --no-sync -C {LOCAL} watch --after-index 1 /idle")
+    v2 = f"ETCDCTL_API=2 {ETCDCTL} --no-sync --timeout 60s"
+    shell.start("first event", f"{v2} -C {OFF},{SPARE} watch /once")
+    watchers = f"{CURL} {LOCAL}/v2/stats/store | grep -q '\"watchers\":2'"
+    shell.run(f"until {watchers}; do sleep 0.1; done")
     waits = list_waits()
     for name, (line, _) in waits.items():
         shell.start(name, line)
@@ -171,7 +175,8 @@ def test_every_wait_notices_a_vanished_machine(network):
     assert not [name for name, text in noticed.items() if text in shell.output_of(name)]
 
     shell.filter_packets(AFTER)
-    shell.write_until("new-value", noticed)
+    shell.run(f"{CURL} -XPUT {LOCAL}/v2/keys/once -d value=meanwhile")
+    shell.write_until("new-value", noticed | {"first event": "meanwhile"})
     # A machine that is up may have nothing to report for just as long.
     shell.run(f"{CURL} -XPUT {LOCAL}/v2/keys/idle -d value=event")
     shell.write_until("new-value", {"idle": "event\nexit 0"})

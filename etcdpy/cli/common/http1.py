@@ -45,6 +45,7 @@ class HttpError(Exception):
         self.os_error = os_error
         self.is_timeout = is_timeout
         self.is_network_error = is_network_error
+        self.headers: dict[str, str] = {}  # if only the body is missing
 
 
 class Server(NamedTuple):
@@ -152,7 +153,11 @@ def send_request(
         connection.deadline_s = limits.deadline_s
         pieces = _read_body(connection, status, headers)
         if file is None or status != _OK:
-            body = _join(pieces, limits.body_bytes_max)
+            try:
+                body = _join(pieces, limits.body_bytes_max)
+            except HttpError as error:
+                error.headers = headers
+                raise
             is_open = headers.get("connection", "").lower() != "close"
             # A chunked body leaves its trailer unread. The response to a write is rarely that long.
             if keep_alive and is_open and headers.get("content-length") == str(len(body)):

@@ -76,3 +76,23 @@ def test_a_value_that_no_variable_can_hold_is_an_error(member):
         code, text = watcher.end()
     assert code == 1
     assert text.endswith("true: environment variable contains nul\n")
+
+
+def test_running_handlers_cost_no_threads(member):
+    """Threads count against `ulimit -v` and systemd's TasksMax."""
+    for number in range(20):
+        member.request("PUT", f"/v2/keys/burst/{number}", {"value": "v"})
+    script = "echo started; exec tail --pid $PPID -f /dev/null"
+    with exec_watch(OURS, member, "-r", "/burst", "--", "sh", "-c", script) as watcher:
+        watcher.wait_for("started\n" * 20)
+        assert psutil.Process(watcher.process.pid).num_threads() < 5
+
+
+def test_exec_watch_reaps_children_that_it_did_not_start(member):
+    """As a container's first process, it adopts whatever its handlers leave running."""
+    program = ("sh", "-c", 'tail --pid $$ -f /dev/null & echo $!; exec "$@"', "sh", *OURS)
+    with exec_watch(program, member, "/k", "--", "echo", "started") as watcher:
+        watcher.wait_for("started\n")
+        adopted = psutil.Process(int(watcher.out.split()[0]))
+        adopted.kill()
+        wait_until(lambda: not adopted.is_running(), DEADLINE_S, "the child is reaped")

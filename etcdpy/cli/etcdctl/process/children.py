@@ -21,7 +21,8 @@ def spawn(command: Sequence[str], variables: Mapping[bytes, bytes]) -> "subproce
     if any(b"\0" in value for value in variables.values()):
         raise OSError("environment variable contains NUL")
     # If our caller ignores SIGCHLD, the kernel discards exit codes, and Python then reports 0.
-    signal.signal(signal.SIGCHLD, signal.SIG_DFL)
+    if signal.getsignal(signal.SIGCHLD) == signal.SIG_IGN:
+        signal.signal(signal.SIGCHLD, signal.SIG_DFL)
     environment = {**_read_original_environment(), **variables}
     # Naming the streams passes on those that we have reopened. It also keeps Python from using
     # glibc's posix_spawn, which leaves two signals ignored. Our other descriptors close on exec.

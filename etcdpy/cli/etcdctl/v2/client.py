@@ -5,6 +5,7 @@ Source: spec/v2/etcdctl2.md sections 1 and 2.
 """
 
 import copy
+import errno
 import json
 import os
 import re
@@ -13,7 +14,7 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from functools import partial
-from typing import Any, NamedTuple
+from typing import IO, Any, NamedTuple
 
 from etcdpy.base.go.gotext import go_quote
 from etcdpy.base.go.urls import UrlError, split_url
@@ -27,6 +28,8 @@ from etcdpy.http.grpc.endpoints import tls_or_default
 _PORTS = {"http": 80, "https": 443}
 _REDIRECTS_MAX = 9  # so that at most ten requests are sent
 _OK, _UNAUTHORIZED = 200, 401
+#: When a connection times out, the kernel reports the last routing error, if there was one.
+_SILENCE_ERRORS = (errno.ETIMEDOUT, errno.EHOSTUNREACH, errno.ENETUNREACH)
 #: In the JSON of a user. A form has no quotation marks, because it escapes them.
 _PASSWORD = r'("password": ?)"(?:[^"\\]|\\.)+"'
 SERVER_FAILED = 4
@@ -107,6 +110,7 @@ class Client(V2Client):
         )
         self.deadline_s: float | None = None
         self._request_timeout_s = request_s
+        self._resume_index = 0
         #: Returns the credentials to use where the guest is rejected.
         self.other_login: Callable[[], bytes] | None = None
 
@@ -201,6 +205,30 @@ class Client(V2Client):
             raise DeadlineExceededError
         errors = [_error_of(failure) for failure in failures]
         raise _as_request_error(errors[0]) if request.is_once else UnavailableError(errors)
+
+    def request_at(
+        self,
+        endpoint: str,
+        request: http1.HttpRequest,
+        limits: Limits,
+        file: IO[bytes] | None = None,
+    ) -> Response:
+        """Send a request to one endpoint. Raises: HttpError.
+
+        A watch without an index resumes from where it began if its connection has timed out.
+        Otherwise it would miss the events of the 45 seconds that this takes.
+        """
+        if not request.target.endswith("&waitIndex=0"):
+            return super().request_at(endpoint, request, limits, file)
+        request = request._replace(target=f"{request.target[:-1]}{self._resume_index}")
+        try:
+            return super().request_at(endpoint, request, limits, file)
+        except HttpError as error:
+            index = error.headers.get("x-etcd-index", "")
+            is_silent = getattr(error.os_error, "errno", None) in _SILENCE_ERRORS
+            if is_silent and index.isdecimal():
+                self._resume_index = self._resume_index or int(index) + 1
+            raise
 
     def send_to(self, endpoint: str, request: V2Request) -> Response:
         """Send a request to one endpoint, following redirects. Raises: HttpError."""

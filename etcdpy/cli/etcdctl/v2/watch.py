@@ -7,7 +7,7 @@ import os
 import signal
 import sys
 from collections.abc import Iterator
-from threading import Thread
+from contextlib import suppress
 
 from etcdpy.base.go.os_errors import reason_of
 from etcdpy.cli.etcdctl.errors import ArgumentsError, CtlError
@@ -41,6 +41,7 @@ def run_each(invocation: Invocation) -> None:
         key, command = words[0], words[words.index("--", 1) + 1 :]
     else:  # the key is the last word, as in etcd's etcdctl
         key, command = words[-1], words[:-1]
+    signal.signal(signal.SIGCHLD, _reap)  # a command would inherit SIG_IGN
     for event in _changes(invocation, key):
         node = event["node"]
         if node.get("dir"):
@@ -53,10 +54,16 @@ def run_each(invocation: Invocation) -> None:
             b"ETCD_WATCH_VALUE": node.get("value", "").encode(errors="surrogateescape"),
         }
         try:
-            child = children.spawn(command, variables)
+            children.spawn(command, variables)
         except OSError as error:
             raise CtlError(f"{command[0]}: {reason_of(error)}") from None
-        Thread(target=child.wait, daemon=True).start()  # leaves no zombie
+
+
+def _reap(*_: object) -> None:
+    """Collect every child that has exited, including orphans if we are a container's PID 1."""
+    with suppress(ChildProcessError):
+        while os.waitpid(-1, os.WNOHANG)[0]:
+            pass
 
 
 def _changes(invocation: Invocation, key: str) -> Iterator[Node]:
