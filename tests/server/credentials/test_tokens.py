@@ -95,6 +95,7 @@ def test_a_password_change_invalidates_a_token() -> None:
     member = TokenMember()
     member.log_in(b"letters", 7)
     member.keys.store.users.by_name[b"bob"].since = 8
+    assert member.tokens.peek(b"letters.7") == b""
     assert member.tokens.find(b"letters.7") is None
 
 

@@ -7,6 +7,7 @@ import msgpack
 import pytest
 
 from etcdpy.cli.etcdctl.commands.top import command, live
+from etcdpy.http.usage.clients import NAME_BYTES_MAX
 from etcdpy.mvcc.auth.permissions import KeyRangeSet
 from etcdpy.pb.interval import KeyInterval
 from etcdpy.server.monitoring.report.access import V2Access, V3Access, Viewer
@@ -184,3 +185,14 @@ def test_a_damaged_sample_is_rejected_or_yields_a_valid_report():
         accepted_count += 1
         json.dumps(merge(FULL, decoded, history_count=5), allow_nan=False)
     assert 100 < accepted_count < 2000
+
+
+def test_only_an_operator_sees_who_asks_to_join():
+    own = sample()._replace(joiners=[Joiner("stranger", "http://s", "no token")])
+    assert "stranger" in json.dumps(merge(own))
+    assert "stranger" not in json.dumps(merge(own, viewer=Viewer(ANN)))
+
+
+def test_a_name_that_may_be_truncated_is_nobodys_own():
+    name = b"a" * NAME_BYTES_MAX
+    assert not Viewer(ANN._replace(user=name)).can_see_client("user", name, "v3")

@@ -149,6 +149,13 @@ def test_a_user_sees_only_readable_ranges_and_no_other_client():
     assert (found["deletions_count"], found["is_complete"]) == (1, False)
 
 
+def test_a_user_does_not_see_the_address_of_its_own_deletion():
+    own = sample()._replace(recorded_since_ms=1, deletions=[DELETION])
+    bob = V3Access(True, b"bob", False, KeyRangeSet([KeyInterval(b"/a/", b"/a0")]))
+    (row,) = describe(own, viewer=Viewer(bob))["deletions"]
+    assert (row["client"]["name"], row["address"]) == ("bob", None)
+
+
 def test_an_older_member_reports_no_range_that_it_does_not_know():
     others = [DELETION._replace(operation="OneByOne"), DELETION._replace(api="v2")]
     sent = sample()._replace(recorded_since_ms=1, deletions=[d[:12] for d in (DELETION, *others)])

@@ -8,6 +8,7 @@ import logging
 from base64 import b64encode
 from collections.abc import Coroutine
 from typing import Any, NamedTuple
+from unittest.mock import AsyncMock, Mock
 
 import bcrypt
 import pytest
@@ -16,10 +17,14 @@ from etcdpy.base.error_texts import RAFT_INTERNAL, UNAUTHORIZED
 from etcdpy.base.errors import EtcdError
 from etcdpy.http.messages.wire import Caller
 from etcdpy.server.credentials import passwords as auth_passwords
+from etcdpy.server.member.cross_api_auth import _NeedsV2Root
+from etcdpy.server.monitoring.report import access as report_access
 from etcdpy.server.v2.auth import access as auth_access
 from etcdpy.server.v2.auth.access import Credentials, read_basic
 from etcdpy.server.v2.auth.rules import Permissions, Role, User
 from tests.http.backend import TreeBackend
+from tests.server.v3.auth.logins import Lagging
+from tests.server.v3.backend import SmallBackend
 from tests.tree import writes
 
 
@@ -285,6 +290,7 @@ def test_any_change_of_the_user_is_seen_at_once(
     async def use() -> None:
         assert await auth.may(BOB, b"/bob/x")
         await CHANGES[change](auth.changes)
+        assert auth.authorizer.peek_user(BOB.authorization) is None
         assert await auth.may(BOB, b"/bob/x") is (change == "roles")
         assert checks.count == 2
         assert len(auth.authorizer.credential_cache) == (1 if change == "roles" else 0)
@@ -419,5 +425,71 @@ def test_a_rejected_admin_request_is_logged_with_etcds_message(
         caplog.clear()
         assert not await auth.is_root(caller)
         assert "".join(caplog.messages) == line
+
+    run_in(use(), auth)
+
+
+@pytest.mark.interpreted
+def test_a_member_that_lags_does_not_honour_a_revoked_v3_root(monkeypatch) -> None:
+    async def use() -> None:
+        backend, is_root = TreeBackend(), AsyncMock(return_value=True)
+        backend.authorizer.v3_root = Mock(is_root_password=is_root)
+
+        async def catch_up():
+            is_root.return_value = False
+
+        assert await backend.authorizer.authorize_admin_route(ROOT, b"/") is None
+        monkeypatch.setattr(backend, "linearized", catch_up)
+        assert (await backend.authorizer.authorize_admin_route(ROOT, b"/")).status == 401
+
+    asyncio.run(use())
+
+
+@pytest.mark.interpreted
+def test_a_member_that_lags_does_not_honour_an_old_password_of_v2s_root(auth, monkeypatch) -> None:
+    monkeypatch.setattr("etcdpy.server.member.cross_api_auth.CallRequester", lambda _: None)
+
+    async def use() -> None:
+        method, call = Mock(is_stream=False), Mock(certificate_names=())
+        call.head = Mock(metadata=(), token=ROOT.authorization)
+        v2 = Mock(authorizer=auth.authorizer, linearized=AsyncMock())
+        guarded = _NeedsV2Root(method, v2, Mock(is_enabled=lambda: False), None)
+        assert await auth.may(ROOT, b"/a")
+        guarded.on_message(call, b"before")
+        await call.state.task
+
+        async def catch_up():
+            await auth.changes.disable()
+            await auth.changes.delete_user("root")
+            await auth.changes.create_user(User("root", "new"))
+            await auth.changes.enable()
+
+        v2.linearized = catch_up
+        guarded.on_message(call, b"after")
+        await call.state.task
+        method.on_message.assert_called_once_with(call, b"before")
+        assert "needs the root user" in str(call.fail_with_error.call_args.args[0])
+
+    run_in(use(), auth)
+
+
+def test_the_report_hides_user_names_from_all_but_root(auth: AuthSetup) -> None:
+    async def use() -> None:
+        for caller in (ANONYMOUS, BOB, ROOT):
+            credentials = report_access.Credentials(v2=caller)
+            viewer = await report_access.authenticate(credentials, SmallBackend(), auth.authorizer)
+            assert viewer.can_see_client("certificate", b"root", "") is (caller is ROOT)
+
+    run_in(use(), auth)
+
+
+def test_the_report_hides_the_names_of_v3_users_from_v2s_root(auth: AuthSetup) -> None:
+    v3 = Lagging().backend
+
+    async def use() -> None:
+        credentials = report_access.Credentials(v2=ROOT)
+        viewer = await report_access.authenticate(credentials, v3, auth.authorizer)
+        assert viewer.can_see_client("certificate", b"no user", "")
+        assert not viewer.can_see_client("certificate", b"root", "")
 
     run_in(use(), auth)

@@ -3,17 +3,27 @@
 `tests/conformance/v3/test_permission_matrix.py` has the result of each call for each kind of user.
 """
 
+import asyncio
+from unittest.mock import Mock
+
 import pytest
 
 from etcdpy.base.machine import EntryPosition
+from etcdpy.http.grpc.methods import RpcError
+from etcdpy.http.messages import wire
 from etcdpy.http.sockets.acceptor import ConnectionInfo
 from etcdpy.mvcc.alarms import NOSPACE, AlarmRequest
-from etcdpy.mvcc.command import ALARM, COMPACT, LEASE_GRANT, LEASE_REVOKE, Command
+from etcdpy.mvcc.command import ALARM, COMPACT, LEASE_GRANT, LEASE_REVOKE, PUT, Command
 from etcdpy.mvcc.lease.requests import LeaseGrant, LeaseRevoke
 from etcdpy.pb import rpc_pb2 as rpc
-from etcdpy.pb.requests import CompactionRequest
+from etcdpy.pb.requests import CompactionRequest, read_put
+from etcdpy.server.bootstrap.snapshot_repair.commands import writes_of
 from etcdpy.server.credentials.signed_tokens import SignedTokens
+from etcdpy.server.monitoring.report import access
+from etcdpy.server.v3 import prechecks
+from etcdpy.server.v3.auth.root_check import RootCheck
 from etcdpy.server.v3.backend import RequestLimits
+from tests.http.backend import TreeBackend
 from tests.server.v3.auth.logins import Lagging, log_in
 from tests.server.v3.backend import SmallBackend
 from tests.server.v3.caller import Caller
@@ -168,3 +178,92 @@ def test_only_a_permitted_write_raises_nospace_and_nested_puts_count() -> None:
     assert not backend.kv_machine.store.alarms.active
     assert caller.rejection("KV/Txn", nested(b"a"), member.user) == NO_SPACE
     assert backend.kv_machine.store.alarms.find() == [(NOSPACE, backend.member_id)]
+
+
+@pytest.mark.parametrize("method", ["Maintenance/Downgrade", "Cluster/MemberRemove"])
+def test_a_member_that_lags_does_not_honour_a_revoked_root_role(method) -> None:
+    async def test() -> None:
+        member = AuthMember()
+        backend, caller = member.backend, member.caller
+        backend.is_held = True
+        stream = caller.open(method, b"", member.root)
+        for _ in range(10):  # until the call waits
+            await asyncio.sleep(0)
+        backend.kv_machine.store.users.by_name[b"root"].roles.clear()
+        backend.is_held = False
+        backend.complete_reads()
+        await asyncio.gather(*asyncio.all_tasks() - {asyncio.current_task()})
+        caller.turn()
+        assert caller.status(stream) == DENIED
+
+    asyncio.run(test())
+
+
+def test_a_denied_request_makes_the_member_hash_no_password(monkeypatch) -> None:
+    member = AuthMember()
+    monkeypatch.setattr(
+        member.backend.secrets, "hash", spy := Mock(wraps=member.backend.secrets.hash)
+    )
+    added = rpc.AuthUserAddRequest(name="other", password="pw")
+    assert member.caller.rejection("Auth/UserAdd", added, member.user) == DENIED
+    spy.assert_not_called()
+
+
+@pytest.mark.interpreted
+def test_a_denied_request_makes_the_member_read_no_values(monkeypatch) -> None:
+    member = AuthMember()
+    monkeypatch.setattr(prechecks, "_Precheck", spy := Mock(wraps=prechecks._Precheck))
+    compare = {"key": b"a", "range_end": b"\0", "target": "VALUE", "value": b"1"}
+    txn = rpc.TxnRequest(compare=[compare], success=[{"request_put": {"key": b"a"}}])
+    assert member.caller.rejection("KV/Txn", txn, member.user) == DENIED
+    spy.assert_not_called()
+    member.do("KV/Txn", txn, member.root)
+    spy.assert_called_once()
+
+
+def test_a_user_without_a_password_cannot_log_in() -> None:
+    member = AuthMember()
+    added = rpc.AuthUserAddRequest(name="other", options={"no_password": True})
+    member.do("Auth/UserAdd", added, member.root)
+    _, text = member.caller.rejection("Auth/Authenticate", rpc.AuthenticateRequest(name="other"))
+    assert text.endswith("password was given for no password user")
+
+
+def test_v2_rejects_a_root_password_that_changes_during_its_check(monkeypatch) -> None:
+    member = AuthMember()
+    check = member.backend.secrets.check
+
+    def change_and_check(*arguments):
+        member.backend.kv_machine.store.users.by_name[b"root"].hashed = b"hash of new"
+        check(*arguments)
+
+    assert asyncio.run(RootCheck(member.backend).is_root_password(b"root", b"pw", None))
+    monkeypatch.setattr(member.backend.secrets, "check", change_and_check)
+    assert not asyncio.run(RootCheck(member.backend).is_root_password(b"root", b"pw", None))
+
+
+def test_the_report_hides_user_names_and_rejects_an_outdated_signed_token() -> None:
+    backend = SmallBackend()
+    backend.tokens = SignedTokens("HS256", b"k" * 32, b"", None)
+    member = AuthMember(backend)
+
+    async def log_in_to_report():
+        credentials = access.Credentials(wire.Caller(member.user[1].encode()))
+        return await access.authenticate(credentials, backend, TreeBackend().authorizer)
+
+    assert b"root" in asyncio.run(log_in_to_report()).v3.hidden_users
+    member.do("Auth/RoleAdd", rpc.AuthRoleAddRequest(name="b"), member.root)
+    with pytest.raises(RpcError, match="revision of auth store is old"):
+        asyncio.run(log_in_to_report())
+
+
+def test_a_snapshot_repair_trusts_only_writes_that_were_surely_permitted() -> None:
+    store = AuthMember().backend.kv_machine.store
+
+    def verdicts(**fields):
+        request = read_put(rpc.PutRequest(**fields).SerializeToString())
+        return [one.is_permitted for one in writes_of(store, [Command(PUT, request, user=b"user")])]
+
+    assert verdicts(key=b"a") == [True]
+    assert verdicts(key=b"z") == []
+    assert verdicts(key=b"a", lease=1) == [False]  # the lease may have had other keys then
