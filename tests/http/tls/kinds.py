@@ -127,6 +127,15 @@ def rewritten(issued, signer, *, is_version_1=False, is_sha1=False):
     return replace(issued, der=_encode(0x30, signed + algorithm + _encode(3, b"\0" + signature)))
 
 
+def edited(issued, signer, old, new):
+    """Return a certificate with `old` replaced in its signed fields. `signer` uses ECDSA."""
+    fields, algorithm, _ = single(issued.der).children()
+    assert old in fields.content
+    signed = _encode(0x30, fields.content.replace(old, new))
+    signature = _encode(3, b"\0" + signer.key.sign(signed, ec.ECDSA(hashes.SHA256())))
+    return replace(issued, der=_encode(0x30, signed + algorithm.raw + signature))
+
+
 def cases(usage):
     """Return all kinds for `CLIENT_AUTH` or `SERVER_AUTH`, by name."""
     right = x509.ExtendedKeyUsage([usage])
@@ -208,6 +217,8 @@ def _intermediates(right, wrong) -> Iterator[Case]:
         yield Case(f"intermediate {name}", name in accepted, [leaf(each, ANY), each], [root])
     middle, short = accepted["ordinary"], accepted["with path length 0"]
     yield Case("intermediate missing", False, [leaf(middle)])
+    renamed = issue("renamed", root, CA, key=middle.key)
+    yield Case("intermediate with another name", False, [leaf(middle), renamed])
     yield Case("named like its intermediate", True, [leaf(middle, name="middle"), middle])
     again = issue("middle", root, CA, key=middle.key)
     yield Case("intermediate signed again", True, [leaf(middle, key_id(middle)), again])
@@ -249,6 +260,10 @@ def _roots(wrong) -> Iterator[Case]:
     for root in accepted + rejected:
         yield Case(f"CA with {root.name}", root in accepted, [leaf(root, ANY)], [root])
     yield Case("signed with RSA-PSS", True, [leaf(accepted[2], scheme=PSS)], [accepted[2]])
+    signed = {root.name: leaf(root) for root in accepted[2:]}
+    for name, each in (signed | {"RSA-PSS": leaf(accepted[2], scheme=PSS)}).items():
+        changed = replace(each, der=each.der.replace(b"leaf", b"root"))
+        yield Case(f"renamed after signing with {name}", False, [changed])
     short = issue("short", None, x509.BasicConstraints(True, 0))
     middle = issue("middle", short, CA)
     yield Case("path too long for the CA", False, [leaf(middle, ANY), middle], [short])

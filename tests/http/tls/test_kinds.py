@@ -25,7 +25,7 @@ from etcdpy.http.tls.contexts import ClientTls, ServerTls
 from etcdpy.http.tls.settings import TlsSettings
 from etcdpy.http.tls.x509 import KeyUsage, parse_certificate
 from tests.harness import commands
-from tests.harness.certificates import CLIENT_AUTH, SERVER_AUTH, Pair
+from tests.harness.certificates import CLIENT_AUTH, SERVER_AUTH, Authority, Pair
 from tests.harness.deadlines import DEADLINE_S
 from tests.harness.originals import find_original
 from tests.harness.process import ROOT, Kind, tied_to_parent, wait_until
@@ -301,6 +301,45 @@ def test_the_log_has_the_remedy_for_a_weak_key(clients, tmp_path, caplog, implem
         assert not is_served(f"https://127.0.0.1:{running.port}", presenting(case.write(tmp_path)))
         wait_until(lambda: bool(caplog.text), DEADLINE_S, "a line in the log")
     assert "2048 bits or more" in caplog.text
+
+
+def test_the_common_name_does_not_count_as_a_host_name(tmp_path):
+    authority = Authority(tmp_path)
+    context = make_tls_context("", "", str(authority.path), skips_verification=False)
+    with Greeter(authority.issue("named", "localhost")) as server:
+        dial_blocking(context, server.address)
+        with pytest.raises(ssl.SSLCertVerificationError):
+            dial_blocking(context, server.address, "localhost")
+
+
+def test_a_server_cannot_change_its_certificate_after_etcdctl_has_fetched_the_chain(servers):
+    class Changing(Greeter):
+        def _greet(self, sock):
+            if any(self.handshakes):
+                self._context = presenting(servers.pairs["self-signed"], ssl.PROTOCOL_TLS_SERVER)
+            return super()._greet(sock)
+
+    context = make_tls_context("", "", str(servers.trusted), skips_verification=False)
+    with (
+        Changing(servers.pairs["extended usage any"]) as server,
+        pytest.raises(ssl.SSLCertVerificationError),
+    ):
+        dial_blocking(context, server.address)
+    assert server.handshakes[:2] == [False, True]
+
+
+def test_etcdctl_rejects_what_the_defaults_of_openssl_accept(servers, tmp_path):
+    """Each case has its own CA file, because one unusual CA makes OpenSSL strict for all."""
+    (root,) = servers.cases["CA with no basic constraints"].trusted
+    policies = servers.cases["required policy"].trusted
+    for case in (
+        Case("no basic constraints", False, [leaf(root)], [root]),
+        replace(servers.cases["required policy differs"], trusted=policies),
+    ):
+        trusted = kinds.write_trusted(tmp_path / "ca.pem", {case.name: case})
+        context = make_tls_context("", "", str(trusted), skips_verification=False)
+        with Greeter(case.write(tmp_path)) as server, pytest.raises(ssl.SSLCertVerificationError):
+            dial_blocking(context, server.address)
 
 
 def test_many_intermediates_cost_a_limited_number_of_signature_checks(monkeypatch):

@@ -4,6 +4,7 @@ import pytest
 
 from etcdpy.base.libraries import aiohttp
 from etcdpy.cluster.peers.client import PeerClient
+from etcdpy.http.tls import building
 from etcdpy.http.tls.contexts import ServerTls
 from etcdpy.http.tls.settings import TlsSettings
 from etcdpy.server.bootstrap.tls_setup import build_peer_tls, build_proxy_tls
@@ -12,6 +13,7 @@ from tests.harness.certificates import Authority
 from tests.harness.process import Kind
 from tests.harness.secure import Files, SecureCluster
 from tests.http.server import ServerThread
+from tests.http.tls.kinds import CA, Case, issue, leaf
 
 
 def config_of(files, **values):
@@ -70,6 +72,40 @@ def test_a_replaced_revocation_list_applies_to_the_next_connection(tmp_path):
     assert request(tls, files.server) == 200
     files.authority.revoke(crl, files.server.serial)
     assert "revoked" in str(request(tls, files.server))
+
+
+def test_a_revoked_intermediate_revokes_the_certificates_under_it(tmp_path):
+    files, root = Files.make(tmp_path), issue("root", None, CA)
+    middle = issue("middle", root, CA)
+    files.authority.path.write_text(root.pem)
+    crl = files.authority.revoke(tmp_path / "crl.pem", middle.serial)
+    _, tls = build_peer_tls(config_of(files, peer_crl_file=str(crl)))
+    pair = Case("chain", False, [leaf(middle), middle]).write(tmp_path)
+    assert f"{middle.serial:x} revoked" in str(request(tls, pair))
+
+
+def test_no_check_is_dropped_if_the_optional_libraries_are_not_found(tmp_path, monkeypatch):
+    monkeypatch.setattr(building, "find_spec", lambda _: None)
+    files, other = Files.make(tmp_path), Files.make(tmp_path / "other")
+    _, tls = build_peer_tls(config_of(files))
+    assert request(tls, files.server) == 200
+    assert "certificate" in str(request(tls, other.server))
+    _, tls = build_peer_tls(config_of(files, peer_cert_allowed_cn="other"))
+    assert "not one of the allowed" in str(request(tls, files.server))
+
+
+def test_a_proxy_verifies_the_client_urls_of_members(tmp_path):
+    files, other = Files.make(tmp_path), Files.make(tmp_path / "other")
+    tls = build_proxy_tls(config_of(files)).to_clients
+    assert "unknown authority" in str(request(tls, other.server))
+
+
+def test_dns_discovery_without_a_ca_file_requires_the_domain(tmp_path, monkeypatch):
+    files = Files.make(tmp_path)
+    monkeypatch.setenv("SSL_CERT_FILE", str(files.authority.path))
+    _, tls = build_peer_tls(Config(discovery_srv="etcd.test"))
+    assert request(tls, files.authority.issue("peer", "peer", dns=("etcd.test",))) == 200
+    assert "not etcd.test" in str(request(tls, files.server))
 
 
 @pytest.mark.parametrize("has_client_files", [False, True])

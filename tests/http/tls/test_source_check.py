@@ -21,6 +21,7 @@ HOSTS = """
 127.9.0.2 first.other.test alias.aliases.test  # a comment.comments.test
 127.9.0.2 second.lines.test
 127.9.0.4 listed.test
+127.9.0.5 0x7f090005
 """
 
 
@@ -85,6 +86,7 @@ def peer(
         ("127.9.0.2", "*.comments.test", False),
         ("127.9.0.2", "*.hidden.test", False),
         ("127.9.0.3", "FORWARD.test", True),
+        ("127.9.0.4", "forward.test", False),
         ("127.9.0.4", "listed.test.", True),
         ("127.0.0.1", "localhost", True),
         ("127.0.0.1", "127.0.0.1", True),
@@ -104,6 +106,12 @@ def test_a_name_that_only_the_c_library_would_resolve_matches_nothing(
     peer: Peer, host: str
 ) -> None:
     assert not peer.accepts("127.0.0.1", host)
+
+
+def test_a_reverse_lookup_that_returns_no_host_name_matches_nothing(peer: Peer) -> None:
+    if peer.kind is Kind.ETCD:
+        pytest.skip("this rule is our own")
+    assert not peer.accepts("127.9.0.5", "0x7f090005")
 
 
 def test_hanging_lookups_do_not_hide_a_name_that_matches(peer: Peer) -> None:

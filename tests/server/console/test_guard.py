@@ -8,7 +8,7 @@ from multidict import CIMultiDict
 from etcdpy.server.console.guard import Guard, RequestInfo
 from tests.server.console.requests import CONSOLE
 
-GUARD = Guard(["*", "Etcd.example:2379", "listed.example"], ["http://app.example:80"])
+GUARD = Guard(["*", "Etcd.example:2379", "listed.example"], ["*", "", "http://app.example:80"])
 HOST = "127.0.0.1:2379"
 
 

@@ -123,6 +123,7 @@ def test_no_path_leads_out_of_the_console(url: str) -> None:
     api = ("", "metrics", "v2", "v2/../../../metrics", "v2/%2e%2e/%2e%2e/%2e%2e/metrics", "v3/x")
     for path in (*files, *(f"api/{path}" for path in api)):
         assert send(url, "GET", f"/ui/{path}", CONSOLE).status == 404, path
+    assert send(url, "GET", "/ui/api/v2/../session", CONSOLE).status == 404
     assert send(url, "GET", "/ui/%zz").status == 400
 
 
@@ -173,6 +174,7 @@ def test_the_mounts_enforce_permissions_and_are_never_shared_or_cached(protected
         assert reply.status == status, (path, headers, reply.body)
         check_security_headers(reply)
         assert reply.headers["Cache-Control"] == "no-store"
+        assert "sandbox" in reply.headers["Content-Security-Policy"].split("; ")
     assert send(protected_url, "POST", "/v3/kv/range", alice, KEY).status == 404
 
 

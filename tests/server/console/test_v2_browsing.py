@@ -72,6 +72,15 @@ def test_reads_are_allowed_exactly_where_the_api_allows_them(etcd: Etcd) -> None
     assert names_of(browse_v2(etcd, "roots")[1]) == []
 
 
+def test_a_wrong_password_does_not_get_the_permissions_of_a_guest(etcd: Etcd) -> None:
+    put_v2(etcd, b"/open", b"1")
+    enable_v2_auth(etcd, ["/app/*"])
+    grant = b'{"role": "guest", "grant": {"kv": {"read": ["/open"]}}}'
+    http(etcd, "PUT", "/v2/auth/roles/guest", grant, ("root", "root"))
+    assert names_of(browse_v2(etcd, "roots")[1]) == [b"/open"]
+    assert names_of(browse_v2(etcd, "roots", user=("alice", "wrong"))[1]) == []
+
+
 def test_invalid_paths_and_numbers_are_rejected(etcd: Etcd) -> None:
     for path in (b"/app/../secret", b"/../2/users", b"/a//b", b"a", b"/a/./"):
         assert browse_v2(etcd, "list", path)[0] == 400, path

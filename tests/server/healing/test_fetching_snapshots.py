@@ -161,7 +161,6 @@ def test_a_kill_at_any_step_loses_nothing(cluster, tmp_path, is_ahead):
     assert_equal_states(cluster)
 
 
-@pytest.mark.soak
 def test_both_sides_require_the_bound_store_and_the_member_ends_with_the_remedy(cluster):
     a, _, c = start(cluster)
     cluster_id = int(a.request("GET", "/v2/keys/").headers["x-etcd-cluster-id"], 16)

@@ -390,6 +390,15 @@ def test_enter_on_a_terminal_switches(source: Member, target: Member) -> None:
     assert process.returncode == 0
 
 
+def test_a_source_with_a_certificate_of_another_ca_is_rejected(
+    target: Member, tmp_path: Path
+) -> None:
+    files, other = Files.make(tmp_path / "files"), Files.make(tmp_path / "other")
+    flags, trusting = files.server.flags(), f"--cacert={other.authority.path}"
+    with SecureMember(Kind.ETCDPY, tmp_path / "source", *flags, tls=files.context()) as source:
+        assert "certificate" in run_import([source.start().client_url], target, trusting, code=1)
+
+
 @soak
 @every_source
 def test_tls_and_users_with_a_password_that_changes_while_following(

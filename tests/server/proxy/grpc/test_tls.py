@@ -1,10 +1,13 @@
 """TLS on both sides: the proxy presents a certificate to members and verifies its clients'."""
 
+from contextlib import suppress
 from pathlib import Path
 
 from tests.cli.etcdctl.cluster import LEAVES_SOCKETS, Etcdctl
-from tests.harness.process import Kind, run_to_end
-from tests.harness.secure import Files, SecureMember
+from tests.harness.deadlines import DEADLINE_S
+from tests.harness.process import Kind, run_to_end, wait_until
+from tests.harness.proxy import GrpcProxy
+from tests.harness.secure import UNANSWERED, Files, SecureMember
 from tests.harness.secure_grpc_proxy import SecureProxy
 
 pytestmark = LEAVES_SOCKETS
@@ -37,3 +40,20 @@ def test_a_certificate_that_names_a_user_is_not_presented_to_members(tmp_path: P
     code, lines = run_to_end(Kind.ETCDPY, tmp_path, "grpc-proxy", "start", *listen, *arguments)
     assert code == 1
     assert lines[-1] == f"cert has non empty Common Name (client): {files.client.cert}"
+
+
+def test_a_member_with_a_certificate_of_another_ca_is_rejected(tmp_path: Path) -> None:
+    files, other = Files.make(tmp_path / "files"), Files.make(tmp_path / "other")
+    flags = files.server.flags()
+    with SecureMember(Kind.ETCDPY, tmp_path / "m", *flags, tls=files.context()) as member:
+        dialing = f"--cacert={other.authority.path}"
+        with GrpcProxy(Kind.ETCDPY, tmp_path / "proxy", [member.start()], dialing) as proxy:
+            proxy.launch()
+            wait_until(lambda: read_health(proxy), DEADLINE_S, "the proxy listens")
+            assert b'"health":"false"' in read_health(proxy)
+
+
+def read_health(proxy: GrpcProxy) -> bytes:
+    with suppress(*UNANSWERED):
+        return proxy.request("GET", "/health").body
+    return b""
