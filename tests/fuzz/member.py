@@ -62,6 +62,13 @@ class LiveMember:
             response = self.send(request, wait_s=DEADLINE_S)
             assert response.startswith(b"HTTP/1.1 20"), (request, response)
 
+    def finish_writes(self):
+        """Wait up to a second, so that a write's effect is not attributed to the next input."""
+        status, end_s = self.replica.status, time.monotonic() + 1
+        self.send()  # runs the event loop until it is idle
+        while status.applied < status.last_index and time.monotonic() < end_s:
+            self.run(asyncio.sleep(0.001))
+
     def end_input(self):
         """Raise the error that stopped the member, if any."""
         failed = self.member.failed

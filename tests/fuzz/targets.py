@@ -98,6 +98,7 @@ def auth(scratch):
         encode, _ = forms[data[0] % len(forms)]
         before, request = state(), encode(data[1:] or b" ")
         output = live.send(*split(request)) if len(data) % 2 else live.send(request)
+        live.finish_writes()
         if state() != before:
             live.renew()
             raise AssertionError(f"the state has changed: {output}")
@@ -161,7 +162,7 @@ def peer(scratch):
         for stream in (data, framed(data), framed(proposal(data))):
             with suppress(PeerError, EtcdError):
                 live.run(receive(stream))
-        live.send()  # runs the event loop until it is idle
+        live.finish_writes()
         live.end_input()
 
     data, _, frames = read_log(live)
