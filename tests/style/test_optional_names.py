@@ -17,12 +17,12 @@ ALWAYS = {
     "errno": """
         EACCES EAGAIN EBADF EDQUOT EINPROGRESS EINVAL EIO EMFILE ENFILE ENOBUFS ENOMEM ENOSPC
         ENOTSUP ENOTTY EOPNOTSUPP EPERM EROFS EXDEV EEXIST ENOENT ENOSYS ESTALE
-        ENOTCONN
+        ENOTCONN EHOSTUNREACH ENETUNREACH ETIMEDOUT
     """,
     "fcntl": "F_GETFL F_SETFL LOCK_EX LOCK_NB LOCK_SH LOCK_UN fcntl flock ioctl",
     "mmap": "ACCESS_READ MAP_PRIVATE mmap",
     "os": """
-        chown defpath execve fchmod fchown
+        chown defpath execve fchmod fchown waitpid WNOHANG
         O_APPEND O_CLOEXEC O_CREAT O_DIRECTORY O_EXCL O_NONBLOCK O_RDONLY O_RDWR O_TRUNC O_WRONLY
         PathLike
         SEEK_END _exit chmod close cpu_count devnull dup dup2 environ environb fdopen fsdecode
