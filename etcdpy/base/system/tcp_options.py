@@ -6,12 +6,14 @@ back every small response.
 Source: tcp(7) of Linux; netinet/tcp.h of macOS.
 """
 
-import fcntl
 import socket
 import struct
 import sys
-import termios
 from contextlib import suppress
+
+with suppress(ImportError):  # the async client also runs on Windows, and needs neither
+    import fcntl
+    import termios
 
 #: The idle time before the first probe, and the interval between probes, as in Go.
 KEEPALIVE_S = 30
