@@ -11,6 +11,8 @@ EXPECTED = (
     *(go.MISSING, "helm is not installed", "needs h2load", "npm install --global @grpc/grpc-js"),
     # These depend on the kernel, on the machine's other software, or on a race.
     "this system does not report time slices",
+    "a seccomp filter is active",
+    "needs IPv6",
     "needs a machine without cron and sendmail",
     "the replay was over before the member could be paused",
 )
@@ -20,7 +22,9 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--strict-skips", action="store_true", help="fail for an unexpected skip")
 
 
-def pytest_sessionfinish(session: pytest.Session) -> None:
+@pytest.hookimpl(wrapper=True, tryfirst=True)  # so that its lines come last
+def pytest_sessionfinish(session: pytest.Session):
+    yield
     if not session.config.getoption("strict_skips") or hasattr(session.config, "workerinput"):
         return
     reporter = session.config.pluginmanager.get_plugin("terminalreporter")

@@ -1,4 +1,4 @@
-"""`make test` runs one tier on one Python, and `ARGS` only selects."""
+"""`make test` runs one tier on one Python."""
 
 import os
 import shutil

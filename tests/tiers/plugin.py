@@ -47,7 +47,7 @@ def _list_edited(root: Path) -> list[str]:
 
 
 def _is_in_focus(module: str, config: pytest.Config) -> bool:
-    if not config.getoption("focus"):
+    if not config.getoption("focus") or config.getoption("tier") is not Tier.QUICK:
         return False
     is_named = config.args_source is pytest.Config.ArgsSource.ARGS or config.getoption("keyword")
     edited = _list_edited(config.rootpath)

@@ -1,5 +1,6 @@
 """Every case is in exactly one tier, and nothing is left out unnoticed."""
 
+import shutil
 import subprocess
 import sys
 from itertools import chain
@@ -32,6 +33,8 @@ def test_a_new_test_runs_whole_in_make_test():
 @pytest.fixture
 def run(tmp_path):
     """Run pytest in a checkout with one cheap case, and an expensive test of three."""
+    if not shutil.which("git"):
+        pytest.skip("needs git")
     (tmp_path / "tests").mkdir()
     (tmp_path / "pytest.ini").write_text("[pytest]\naddopts = -q --tier=quick --focus")
     (tmp_path / "tests/test_a.py").write_text(

@@ -15,6 +15,7 @@ CAMPAIGN_S = 240
 SKIPS = {
     "etcd's proxy does not respond to progress requests": "a limit of the real etcd",
     "etcd's snapshots have no v2 data": "a limit of the real etcd",
+    "this rule is our own": "the real etcd lacks it",
     "etcd waits for each lookup in turn": "a limit of the real etcd",
     "etcd 3.4.23 has no --bump-revision": "the case runs with etcd 3.5",
     "has different permission checks": "the case describes another release of the real etcd",

@@ -139,6 +139,7 @@ PREREQUISITES = (
     _debian("rpm", "command -v rpmbuild", ["release"]),
     _debian("iproute2", "command -v ip", (*_ALL_TESTS, "fuzzer")),
     _debian("nftables", "command -v nft"),
+    _debian("locales", "test -e /usr/share/i18n/charmaps/GBK.gz"),
     _debian("nghttp2-client", "command -v h2load"),
     _debian("systemd", "command -v systemd-analyze"),
     _debian("default-jdk-headless", "command -v javac", ["acceptance-*"]),
