@@ -122,7 +122,7 @@ def test_connections_of_both_protocols_are_counted(server: ServerThread) -> None
         wait_until(lambda: http.connection_count == 3, DEADLINE_S, "three connections are counted")
     wait_until(lambda: http.connection_count == 0, DEADLINE_S, "no connection is counted")
     assert http._acceptor is not None
-    assert http._acceptor._open_count == 0
+    assert server.call(lambda: http._acceptor._open_count) == 0
 
 
 def test_the_kernel_buffers_little_data_ahead_of_an_event(
