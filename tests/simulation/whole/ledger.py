@@ -54,6 +54,8 @@ class Ledger:
         self.served_s: dict[Process, list[float]] = {}  # when each has served a quorum's data
         self._list_machines = list_machines
         self._outvoted: set[int] = set()  # writes that a rollback has left without a majority
+        self._forgotten: dict[Node, set[int]] = {}  # the writes that an old copy still lacks
+        self._members: list[Node] = []  # at the last rollback
         self._numbers = count(1)
         self._forked_s = self._salvaged_s = 0.0
 
@@ -116,15 +118,25 @@ class Ledger:
     def destroying(self) -> Iterator[None]:
         """Surround an act of a person or of the hardware that may destroy copies."""
         self.check_copies()
+        for node, numbers in self._forgotten.items():
+            numbers.difference_update(markers_on(node))
         yield
         self.given_up |= self._find_lost()
+        # Until an old copy has caught up, it does not matter which of the two acts came first.
+        if forgotten := set().union(*self._forgotten.values()):
+            self._outvoted |= forgotten & self._find_without_majority()
         self._give_up_tails()
 
-    def note_rollback(self, members: list[Node]) -> None:
+    def note_rollback(self, node: Node, members: list[Node]) -> None:
         self.note_fork()
-        copies = Counter(number for one in members for number in markers_on(one))
-        self._outvoted |= {one for one in copies if 2 * copies[one] <= len(members)}
+        self._members = [*members]
+        self._forgotten[node] = {*self.writes} - markers_on(node)
+        self._outvoted |= self._find_without_majority()
         self._give_up_tails()
+
+    def _find_without_majority(self) -> set[int]:
+        copies = Counter(number for one in self._members for number in markers_on(one))
+        return {one for one in copies if 2 * copies[one] <= len(self._members)}
 
     def _give_up_tails(self) -> None:
         """Raft replaces an outvoted write unless a member knows that it was committed.

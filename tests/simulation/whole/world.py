@@ -256,7 +256,7 @@ class World:
     def roll_back(self, node: Node, image: Disk) -> None:
         self.note("old copy", node)
         self._replace_disk(node, image.copy())
-        self.ledger.note_rollback(self.nodes)
+        self.ledger.note_rollback(node, self.nodes)
 
     def damage_log(self, node: Node) -> None:
         self.note("damaged log", node)
