@@ -138,6 +138,7 @@ PREREQUISITES = (
     Prerequisite("micromamba", ["release"], "command -v micromamba", "see docs/start/install.md"),
     _debian("rpm", "command -v rpmbuild", ["release"]),
     _debian("iproute2", "command -v ip", (*_ALL_TESTS, "fuzzer")),
+    _debian("shellcheck", "command -v shellcheck", _SUITES),
     _debian("nftables", "command -v nft"),
     _debian("locales", "test -e /usr/share/i18n/charmaps/GBK.gz"),
     _debian("nghttp2-client", "command -v h2load"),
