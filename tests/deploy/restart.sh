@@ -137,6 +137,7 @@ section_upgrade() {
   provide 1 2 3
   home "the previous release" "" "PYTHONPATH=$(previous) python -P -m etcdpy init prod $three --backup-url /mnt/etcdpy-backup; $(install_all $three)"
   serve; home "the new init" "" "etcdpy init prod"
+  at_home ". prod/root.sh; python -P $src/tests/deploy/load.py $d/load.stop" >load.log & local load=$!
   refused "an upgrade" "$upgrade"
   ends "one machine is upgraded" "Restarted 0" "${upgrade/$three/10.0.1.10}"
   # The second machine's build has not moved, so the loop ends there.
@@ -146,6 +147,8 @@ section_upgrade() {
   # systemd finishes a restart that has begun.
   interrupted "a rollback" "$rollback" '! systemctl -q is-active etcdpy' Nothing; run_from $old $old $old
   voting 1 "three voters"
+  touch load.stop; timeout 120 tail --pid $load -f /dev/null
+  check "the writes, events and lease of the load" "$(tail -1 load.log)" "nothing is lost"
 }
 
 section_mistakes() {
