@@ -129,13 +129,13 @@ def test_a_link_works_and_a_copy_says_to_make_one(
 
 def test_the_folder_has_the_archives_name_and_can_be_stripped(dist, tree, tmp_path):
     folder = f"{tree.name}-linux-amd64"
-    assert tree.resolve().name == folder
+    assert tree.with_name(folder).samefile(tree)
     run("tar", "-C", tmp_path, "--strip-components=1", "-xf", dist / f"{folder}.tar.gz")
     assert sorted(os.listdir(tmp_path)) == sorted(os.listdir(tree))
     run(tmp_path / "etcdctl", "version")
 
 
-@pytest.mark.parametrize("place", ["{}", "{}-linux-amd64", "etcdpy", "etcd"])
+@pytest.mark.parametrize("place", ["{}", "{}-linux-amd64", "etcdpy"])
 def test_a_copy_runs_only_its_own_build_in_opt(tree, tmp_path, place):
     build = f"/opt/{place.format(tree.name)}"
     script = f"""

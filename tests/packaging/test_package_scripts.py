@@ -1,6 +1,8 @@
-"""The scripts that dpkg runs, as `tools/package/build.sh` writes them. No package is built."""
+"""The scripts, the tarball and the launcher of `tools/package`. No package is built."""
 
+import shutil
 import subprocess
+import sys
 
 import pytest
 
@@ -31,3 +33,31 @@ def test_only_a_removal_advises_deleting_the_link(tmp_path, script, action, advi
     assert done.returncode == 1
     assert ("rm " in done.stderr) == (action == "remove")
     assert advice in done.stderr
+
+
+def test_the_tarballs_folder_has_two_names_and_moves_by_the_short_one(tmp_path):
+    source = (ROOT / "tools/package/build.sh").read_text()
+    script = f"""
+        {source[source.index("pack_tar()") : source.index("pack_deb()")]}
+        name={NAME} work=$PWD tree=$PWD/root/{NAME} SOURCE_DATE_EPOCH=0
+        mkdir -p "$tree" files unpacked stripped; touch "$tree/etcd"; pack_tar
+        tar -C stripped --strip-components=1 -xf files/*; [ "$(ls stripped)" = etcd ]
+        tar -C unpacked -xf files/*; ls unpacked/$name-linux-amd64/etcd
+        mkdir opt; mv unpacked/$name opt; ls opt/$name/etcd
+    """
+    subprocess.run(["bash", "-ec", script], cwd=tmp_path, check=True)
+
+
+@pytest.mark.skipif(not shutil.which("cc"), reason="needs a C compiler")
+@pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")
+def test_a_copied_command_runs_no_code_from_the_etcd_users_home(tmp_path):
+    source = (ROOT / "tools/package/launcher.c").read_text()
+    (tmp_path / "launcher.c").write_text(source.replace('"/opt/', '"./'))
+    script = """
+        cc -DCOMMAND='"c"' -DNAME='"n"' -DSTAMP='"s"' -o copy launcher.c
+        mkdir -p etcdpy/python/bin; echo s >etcdpy/python/etcdpy-package.txt
+        ln -s /bin/true etcdpy/python/bin/c
+        ./copy
+        mv etcdpy etcd; ./copy 2>&1 | grep 'needs the rest of its folder'
+    """
+    subprocess.run(["sh", "-ec", script], cwd=tmp_path, check=True)

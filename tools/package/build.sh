@@ -146,12 +146,11 @@ install_guard() {
 removal_guard() { guard_script removed 'Switch to another build first, or stop the member and run: rm /opt/etcdpy'; }
 
 pack_tar() {
-    # etcd's installers expect the archive's name. The link provides the path of the .deb and .rpm.
-    local folder=$name-linux-amd64
-    cp -al "$tree" "$work/$folder"
-    ln -s "$folder" "$work/$name"
-    tar -C "$work" --sort=name --owner=0 --group=0 --mtime="@$SOURCE_DATE_EPOCH" \
-        -czf "$work/files/$folder.tar.gz" "$folder" "$name"
+    # etcd's installers expect a folder with the archive's name.
+    local link=$name-linux-amd64
+    ln -s "$name" "$work/$link"
+    tar --sort=name --owner=0 --group=0 --mtime="@$SOURCE_DATE_EPOCH" \
+        -czf "$work/files/$link.tar.gz" -C "$tree/.." "$name" -C "$work" "$link"
 }
 
 pack_deb() {

@@ -13,8 +13,7 @@
 #include <unistd.h>
 
 /* Where a copy looks. Other folders in /opt may belong to users whose code root must not run. */
-static const char *const PLACES[] = {
-    "/opt/" NAME, "/opt/" NAME "-linux-amd64", "/opt/etcdpy", "/opt/etcd", NULL};
+static const char *const PLACES[] = {"/opt/" NAME, "/opt/" NAME "-linux-amd64", "/opt/etcdpy", NULL};
 
 static void *checked(void *result) {
     if (result) return result;
@@ -62,7 +61,7 @@ int main(int argc, char **argv) {
     for (const char *const *place = PLACES; *place; place++)
         run_from(*place, join(*place, "bin/" COMMAND), argc, argv);
     fprintf(stderr,
-            COMMAND ": this command needs the rest of its folder, " NAME "-linux-amd64.\n"
+            COMMAND ": this command needs the rest of its folder, " NAME ".\n"
             "Unpack the tarball in /opt, and leave the folder there:\n"
             "    tar -C /opt -xf " NAME "-linux-amd64.tar.gz\n"
             "If you keep the folder elsewhere, replace this copy with a link:\n"
