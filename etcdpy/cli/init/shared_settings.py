@@ -1,7 +1,7 @@
 """`cluster.env`: the settings that all machines share, and that replace the generated ones."""
 
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from difflib import get_close_matches
 from pathlib import Path
 from typing import Any, Final, NamedTuple
@@ -79,10 +79,9 @@ def prepare(folder: Path, plan: Plan, old: Plan, flags: Mapping[str, str]) -> Sh
     """
     path = folder / SHARED
     text = read_text(path) if path.exists() else _HEADER + _NEW_CLUSTER * (not old.has_secrets)
-    _check_lines(path, text)
+    notes = [*_check_lines(path, text)]
     machines = _read_machines(folder, [*dict.fromkeys([*old.machines, *plan.machines])])
     existing = [variables.parse(machine.current) for machine in machines.values()]
-    notes = []
     if edits := _find_common_edits(machines, old, variables.parse(text)):
         if edits.get(_BACKUP_URL) and not any(own.get(_BACKUP_KEY) for own in existing):
             edits[_BACKUP_KEY] = ""  # a key would not fit the existing backup
@@ -134,15 +133,16 @@ def _apply_flags(text: str, flags: Mapping[str, str]) -> str:
     return variables.assign(text, changes)
 
 
-def _check_lines(path: Path, text: str) -> None:
-    """Reject what systemd or the member would pass over, since it may be a protection."""
+def _check_lines(path: Path, text: str) -> Iterator[str]:
+    """Reject what systemd or the member would pass over, since it may be a protection.
+
+    Yield a warning for a line that only looks like a mistake, since a cluster may run with it.
+    """
     for number, line in enumerate(text.split("\n"), 1):
         if line.strip()[:1] in ("", "#", ";"):
             continue
-        name = next(iter(variables.parse(line)), "")
-        if not line.expandtabs().isprintable():
-            problem = "it has an invisible character, or is not UTF-8; type it again"
-        elif not name:
+        name, value = next(iter(variables.parse(line).items()), ("", ""))
+        if not name:
             problem = "write it as NAME=VALUE, without export and without spaces around the ="
         elif _IDENTITY.fullmatch(name):
             problem = f"{name} differs between machines, so set it in a machine's etcdpy.env"
@@ -150,15 +150,21 @@ def _check_lines(path: Path, text: str) -> None:
             problem = f"{name} has no effect; the password is in {path.with_name('root-password')}"
         elif _is_mistyped(name):
             hint = sources.suggest_flag(name.upper().removeprefix("ETCD_"), flag_to_env)
-            hint = next((f"did you mean {one}?" for one in _find_similar(name)), hint)
             problem = "; ".join(filter(None, [f"{name} is not a setting", hint]))
-        elif not (problem := _find_misreading(name, line.partition("=")[2].rstrip())):
+        elif not (problem := _find_misreading(name, line.partition("=")[2].rstrip(" \t"))):
+            if similar := _find_similar(name):
+                yield f"Warning: {path}, line {number}: did you mean {similar} instead of {name}?"
+            continue
+        elif not _is_surely_misread(line, name, value):
+            yield f"Warning: {path}, line {number}: {problem}."
             continue
         raise ConfigError(f"{path}, line {number}: {problem}")
 
 
 def _find_misreading(name: str, text: str) -> str:
     """Return why the text after the = would not mean what it seems to, or ""."""
+    if not text.expandtabs().isprintable():
+        return "it has an invisible character, or is not UTF-8; type it again"
     value = text.lstrip()
     is_secret = re.search("SECRET|PASSWORD$|_PROXY$", name.upper())  # it may have any punctuation
     if not re.fullmatch(r"""'[^']*'|"(\\.|[^"\\])*["]""", value):
@@ -172,19 +178,25 @@ def _find_misreading(name: str, text: str) -> str:
             return "put one pair of plain quotes around the whole value, and nothing outside them"
     expansion = r'^"?(\$[A-Z_\d]+|\$[{(].*|`.*`)"?$' if is_secret else r'\$[A-Za-z_{(]|`|^"?~/'
     is_meant = value.startswith("'") or name in _EXPANDED
-    if not is_meant and re.search(expansion, re.sub(r"\\.", "-", value)):
-        return "$, ` and ~ are not expanded; write the result, or use single quotes to keep them"
-    return ""
+    problem = "$, ` and ~ are not expanded; write the result, or use single quotes to keep them"
+    return problem if not is_meant and re.search(expansion, re.sub(r"\\.", "-", value)) else ""
 
 
-def _find_similar(name: str) -> list[str]:
-    return get_close_matches(name.upper(), _KNOWN, 1, 0.85)
+def _is_surely_misread(line: str, name: str, value: str) -> bool:
+    has_comment = re.search(r"\s#", line) and not re.search(r"""=["']""", line)
+    # Such a backup would go to a relative path, which the machines do not share.
+    loses_backup = name == _BACKUP_URL and re.match(rf"{_QUOTE}|[$`=#]", value)
+    return bool(has_comment or loses_backup or line.endswith("\\"))
+
+
+def _find_similar(name: str) -> str:
+    is_known = name in _KNOWN or name.startswith(("AWS_ENDPOINT_URL_", "ETCDPY_"))
+    return "" if is_known else "".join(get_close_matches(name.upper(), _KNOWN, 1, 0.85))
 
 
 def _is_mistyped(name: str) -> bool:
-    is_flag = name.upper().startswith("ETCD_") or f"ETCD_{name.upper()}" in FLAGS
-    is_known = name in _KNOWN or name.startswith(("AWS_ENDPOINT_URL_", "ETCDPY_"))
-    return not is_known and (is_flag or bool(_find_similar(name)))
+    upper = name.upper()
+    return name not in FLAGS and (upper.startswith("ETCD_") or f"ETCD_{upper}" in FLAGS)
 
 
 def _read_machines(folder: Path, addresses: list[str]) -> dict[str, _Machine]:

@@ -92,6 +92,9 @@ def test_an_empty_file_is_not_taken_for_edits():
         ("export ETCD_SNAPSHOT_COUNT=5", "line 7: write it as NAME=VALUE"),
         ("ETCD_SNAPSHOT_COUNT = 5", "write it as NAME=VALUE"),
         ("AWS_REGION=a # b", "put it on its own line"),
+        ("AWS_REGION= # b", "put it on its own line"),
+        ('ETCD_BACKUP_URL="/srv/x"  # note', "put it on its own line"),
+        ("ETCD_BACKUP_URL=$HOME/x", "not expanded"),
         ("AWS_REGION=a \\\nETCD_CLIENT_CERT_AUTH=true", "line 7: the backslash"),
         ("ETCD_NAME=a", "differs between machines"),
         ("ETCD_ROOT_PASSWORD=a", "the password is in prod/root-password"),
@@ -198,7 +201,7 @@ def test_the_previous_release_keeps_the_edits_that_were_taken_over():
 @pytest.mark.parametrize(
     ("cause", "lines"),
     {
-        "comment": ['ETCD_BACKUP_URL="/srv/x"  # note', 'A="a" # "b"', "A=a ; b", "A= # b", "A=#b"],
+        "comment": ['A="a" # "b"', "A=a ; b", "A=#b"],
         "quotes": ['A="a', "A=a'", 'A="a","b"', "A=\u201ca\u201d", r"A=a\ b", "A=a;", "A==a"],
         "expanded": ["A=$HOME/a", 'A="/${b}"', "A=~/a", "A=`b`", "AWS_SECRET_ACCESS_KEY=$KEY"],
         "each setting": ["A=a B=b", "AWS_REGION=aETCD_MAX_WALS=9"],
@@ -206,11 +209,31 @@ def test_the_previous_release_keeps_the_edits_that_were_taken_over():
         "did you mean": ["aws_region=a", "AWS_SECRET_ACESS_KEY=a", "ECTD_MAX_WALS=9"],
     }.items(),
 )
-def test_a_line_that_would_be_misread_is_rejected(cause, lines):
+def test_a_line_that_may_be_misread_gets_a_warning(cause, lines):
     for line in lines:
         SHARED.write_text(f"{line}\n")
-        code, output = try_init("prod")
-        assert (code, "line 1: " in output, cause in output) == (1, True, True), (line, output)
+        warning = init("prod").partition(f"Warning: {SHARED}, line 1: ")[2]
+        assert cause in warning.partition("\n")[0], line
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "ETCD_BACKUP_URL=/mnt/nas$backup",
+        "ETCD_BACKUP_URL=/mnt/a\u3000b",
+        "ETCD_INITIAL_CLUSTER_TOKEN=a$b;",
+        'ETCD_LOG_ROTATION_CONFIG_JSON={"maxsize": 10}',
+        "AWS_CREDENTIALS_FILE=/etc/aws",
+        "ETCDCTL_CERT_FILE=/etc/a",
+    ],
+)
+@pytest.mark.parametrize("write", [share, lambda text: edit(MACHINES, text)], ids=["file", "edit"])
+def test_a_line_that_only_resembles_a_mistake_reaches_a_new_machine(line, write):
+    write(f"{line}\n")
+    init("prod", NEW)
+    init("prod", "--renew")
+    name, value = line.split("=")
+    assert settings(NEW)[name] == value
 
 
 @pytest.mark.parametrize(
@@ -228,5 +251,5 @@ def test_a_line_that_would_be_misread_is_rejected(cause, lines):
 )
 def test_an_unusual_value_keeps_its_meaning(name, text, value):
     share(f"SSL_CERT_FILE=/a\nhttps_proxy=b\n\t{name}={text}\n")
-    init("prod")
+    assert "Warning" not in init("prod")
     assert settings(MACHINES[0])[name] == value
