@@ -26,7 +26,7 @@ from etcdpy.server.settings.backup_url import find_doubt
 _CLIENT_NAME: Final = re.compile(r"(?i)(?!.*-key$)[a-z0-9][a-z0-9._@-]{,63}", re.ASCII)
 #: Files in the cluster's folder whose names are also valid host names.
 _FILE_NAME: Final = re.compile(
-    r"token|root-password|backup\.key|root\.(curl|sh)|cluster\.(json|env)|.*\.(pem|tmp)"
+    r"token|root-password|backup\.key|root\.(curl|sh)|cluster\.(json|env)|mail\.json|.*\.(pem|tmp)"
 )
 _NO_BACKUP_PLACE: Final = re.compile(rf"{HIDDEN_PLACE.pattern}|/var/lib/etcdpy(/|$)")
 _DAYS_MAX: Final = 36_500

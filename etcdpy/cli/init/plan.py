@@ -1,4 +1,4 @@
-"""`Plan`: what `etcdpy init` remembers about a cluster, in the file `cluster.json`."""
+"""`Plan`: what `etcdpy init` remembers about a cluster, in `cluster.json` and `mail.json`."""
 
 import re
 from pathlib import Path
@@ -16,6 +16,9 @@ from etcdpy.server.healing.join_rules import MEMBERS_MAX
 from etcdpy.server.settings.flags.healing import CLUSTER_SIZE_MAX
 
 PLAN: Final = "cluster.json"
+#: These fields have their own file, so that 0.7.0 still accepts the folder after a rollback.
+_MAIL: Final = "mail.json"
+_MAIL_FIELDS: Final = ("mail_to", "accept")
 #: The release that last wrote the folder. 0.7.0 would reject it as a field of the plan.
 _VERSION: Final = f"{GENERATED}/version"
 #: What a folder holds that was made with OpenSSL, as the manual of 0.5.0 said.
@@ -83,8 +86,11 @@ class Plan(BaseModel, frozen=True, extra="forbid"):
     def save(self, folder: Path) -> None:
         """Write the plan. Raises: OSError."""
         # An older release rejects a field that it does not know.
-        unused = {one for one in ("names", "days", "mail_to", "accept") if not getattr(self, one)}
+        unused = {name for name in ("names", "days") if not getattr(self, name)} | {*_MAIL_FIELDS}
         write_file(folder / PLAN, self.model_dump_json(indent=2, exclude=unused).encode() + b"\n")
+        if self.mail_to or self.accept or (folder / _MAIL).exists():
+            mail = self.model_dump_json(indent=2, include={*_MAIL_FIELDS})
+            write_file(folder / _MAIL, f"{mail}\n".encode())
         (folder / GENERATED).mkdir(0o700, exist_ok=True)
         write_file(folder / _VERSION, f"{__version__}\n".encode())
 
@@ -99,12 +105,9 @@ def load_plan(folder: Path) -> Plan:
             f" upgrade etcdpy here. To go back on purpose, delete {folder / _VERSION}"
         )
     if (folder / PLAN).exists():
-        try:
-            return Plan.model_validate_json((folder / PLAN).read_text("utf-8-sig", "replace"))
-        except ValidationError as error:
-            first = error.errors()[0]
-            problem = ": ".join([*map(str, first["loc"]), first["msg"]])
-            raise ConfigError(f"{folder / PLAN} is invalid: {problem}") from None
+        plan = _read(folder / PLAN)
+        mail = _read(folder / _MAIL) if (folder / _MAIL).exists() else plan
+        return plan.model_copy(update=mail.model_dump(include={*_MAIL_FIELDS}))
     if all((folder / name).is_file() for name in _MANUAL_FILES):
         names = sorted(path.parent.name for path in folder.glob("*/member.pem"))
         return Plan(
@@ -119,3 +122,12 @@ def load_plan(folder: Path) -> Plan:
             f" {min(others)}; give a new or empty folder"
         )
     return Plan()
+
+
+def _read(path: Path) -> Plan:
+    try:
+        return Plan.model_validate_json(path.read_text("utf-8-sig", "replace"))
+    except ValidationError as error:
+        first = error.errors()[0]
+        problem = ": ".join([*map(str, first["loc"]), first["msg"]])
+        raise ConfigError(f"{path} is invalid: {problem}") from None

@@ -29,8 +29,17 @@ def test_the_check_follows_the_addresses_until_it_is_turned_off(machine):
     init("prod", "--mail-to=", "--accept=")
     assert "Removed /etc/cron.d/etcdpy" in install_copy(machine)
     assert INSTALLED not in machine.files
+
+
+def test_the_check_survives_an_init_of_the_previous_release(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    init("prod", "db1", "--mail-to=root", "--accept=learner")
     plan = Path("prod/cluster.json").read_text()
     assert ("mail" in plan, "accept" in plan) == (False, False)  # 0.7.0 would reject them
+    init("prod", "db2")
+    assert "--accept learner" in Path("prod/db2/etcdpy.cron").read_text()
+    Path("prod/mail.json").write_text("[]")
+    assert "prod/mail.json is invalid" in try_init("prod")[1]
 
 
 def test_a_folder_without_the_check_leaves_it_and_uninstall_removes_it(machine):
