@@ -53,9 +53,13 @@ def test_a_member_that_was_removed_while_off_stays_down() -> None:
 
 
 def test_the_member_has_priority_but_leaves_its_neighbours_cpu_time() -> None:
-    """A nice level is a factor of 1.25, and the default weight is 100. Source: sched(7)."""
-    assert 5 <= 1.25 ** -int(setting("Nice")) <= 10
+    """The default weight is 100. Source: systemd.resource-control(5)."""
     assert 5 <= int(setting("CPUWeight")) / 100 <= 10
+
+
+def test_the_unit_needs_no_permission_to_lower_a_nice_value() -> None:
+    """In an unprivileged container, systemd before 245 would fail with `status=201/NICE`."""
+    assert "\nNice=" not in UNIT.read_text()
 
 
 def test_the_boot_does_not_wait_for_a_quorum() -> None:
