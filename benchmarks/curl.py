@@ -20,9 +20,8 @@ from typing import NamedTuple
 import h2.connection
 import h2.events
 
-from benchmarks.applications.load import DEADLINE_S, HttpClient, Request, require
-from benchmarks.applications.runner import SETTLE_S, WARM_UP_S
 from benchmarks.contenders import Contender
+from benchmarks.http_client import DEADLINE_S, HttpClient, Request, require
 from benchmarks.plan import Plan
 from benchmarks.samples import Sample
 from benchmarks.starts import UsualMember
@@ -33,6 +32,9 @@ from tests.harness.cluster import Cluster
 from tests.harness.process import Member
 from tests.harness.secure import Files
 
+WARM_UP_S = 0.3
+#: Work that a server defers for this long, such as etcd's commit, still counts toward its round.
+SETTLE_S = 0.12
 _PATH = "/v2/keys/app/setting"
 _VALUE = "v" * 256
 _GET = Request(_PATH, method="GET")

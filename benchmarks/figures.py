@@ -31,7 +31,7 @@ STOP_S_MAX = 30
 def find_missing_tools() -> list[str]:
     """Return what must be installed first.  Without it, benchmarks would be silently skipped."""
     missing = [name for name in ("wrk", "h2load") if shutil.which(name) is None]
-    if not machine("")["etcd"].startswith("etcd Version: 3.5."):
+    if not machine()["etcd"].startswith("etcd Version: 3.5."):
         missing.append("etcd 3.5 (make reference)")
     if not go.has_client():
         missing.append("etcd's Go client (golang-go and golang-etcd-server-dev)")
@@ -105,7 +105,7 @@ def _parse(arguments: list[str]) -> argparse.Namespace:
         parser.error("--quick needs --pages with another directory: its figures mean nothing")
     if missing := find_missing_tools():
         parser.error(f"install these first: {', '.join(missing)}")
-    options.commit = machine("")["commit"]
+    options.commit = machine()["commit"]
     if f"(commit {options.commit[:7]}" not in read_package(options.package).get("Package", ""):
         parser.error(f"{options.package} is not the package of this commit; use make figures")
     return options

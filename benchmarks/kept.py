@@ -43,7 +43,7 @@ class Run:
             time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(started_s)),
             round(time.time() - started_s),
             " ".join(["python -m benchmarks", *arguments]),
-            machine(plan.beside) | {"package": read_package(plan.compiled)},
+            machine() | {"package": read_package(plan.compiled)},
             {"seconds": plan.seconds, "rounds": plan.rounds, "keys": plan.keys},
             rows(samples),
         )
@@ -77,8 +77,8 @@ def _rounded(row: Row) -> dict[str, Any]:
     return {"case": row.case, "unit": row.unit, "values": values}
 
 
-def machine(beside: str) -> dict[str, Any]:
-    """Return what a reader needs to judge the figures; `beside` is an etcdpy in etcd's place."""
+def machine() -> dict[str, Any]:
+    """Return what a reader needs to judge the figures."""
     etcd = find_original("etcd")
     version = _output(etcd, "--version").partition("\n")[0] if etcd else ""
     return {
@@ -91,7 +91,7 @@ def machine(beside: str) -> dict[str, Any]:
         "build": "compiled" if is_compiled() else "plain Python",
         "version": __version__,
         "commit": _output("git", "-C", str(ROOT), "rev-parse", "--short", "HEAD"),
-        "etcd": f"etcdpy of {beside}" if beside else version,
+        "etcd": version,
     }
 
 

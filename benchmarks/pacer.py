@@ -115,12 +115,3 @@ class Pacer(Background):
             self.writes.append(Write(due_s, time.perf_counter()))
         else:
             self.failures += 1
-
-
-def delays_ms(writes: list[Write], from_s: float, to_s: float) -> list[float]:
-    """Return how long the writes took that were due in `[from_s, to_s)`."""
-    return [
-        (acknowledged_s - due_s) * 1000
-        for due_s, acknowledged_s in writes
-        if from_s <= due_s < to_s
-    ]

@@ -34,17 +34,13 @@ def rows(samples: Iterable[Sample]) -> list[Row]:
     return list(found.values())
 
 
-def table(samples: Iterable[Sample], servers: Sequence[str], beside: str = "") -> str:
-    """Return the samples as aligned lines; the ratio is the first server's by the second's.
-
-    `beside` is how the second is called, if it is not the one that its name says.
-    """
-    names = [*servers[:1], beside or servers[-1]] if len(servers) == 2 else servers
+def table(samples: Iterable[Sample], servers: Sequence[str]) -> str:
+    """Return the samples as aligned lines; the ratio is the first server's by the second's."""
     head = ["case", "unit"]
-    for name in names:
+    for name in servers:
         head += [name, "min..max"]
     if len(servers) == 2:
-        head.append("/".join(names))
+        head.append("/".join(servers))
     return align([head, *(_cells(row, servers) for row in rows(samples))])
 
 

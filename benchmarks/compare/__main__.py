@@ -19,10 +19,9 @@ from statistics import geometric_mean
 
 import pytest
 
-from benchmarks.compare import cases, verdicts
+from benchmarks.compare import cases, clients, verdicts
 from benchmarks.compare.deployments import Deployment, limited
 from benchmarks.compare.verdicts import RUN_MAX_S, Comparison
-from benchmarks.overload import clients
 from tests.harness import go
 from tests.harness.process import ROOT
 from tests.harness.releases import PREVIOUS, unpack_release

@@ -15,8 +15,8 @@ from pathlib import Path
 from typing import Any
 
 from benchmarks.compare.cases import IDENTITIES_MAX, LIMIT_BYTES, Case, Setup
+from benchmarks.compare.clients import Client
 from benchmarks.compare.verdicts import RUN_MAX_S, Run
-from benchmarks.overload.clients import Client
 from etcdpy.base.system import cgroups
 from tests.harness.client import Connection, NotSentError
 from tests.harness.process import READY_DEADLINE_S, Kind, Member, ServerError, wait_until

@@ -1,5 +1,5 @@
 -- Requests for wrk: `wrk -s requests.lua URL -- MODE COUNT THREADS VALUE_BYTES AUTHORIZATION`.
---   get, quorum   read /v2/keys/bench/get
+--   get           read /v2/keys/bench/get
 --   traced        the same as `get`, with a new X-Request-Id in each request, as proxies add
 --   put           set COUNT keys below /v2/keys/bench in turn
 --   fill          set COUNT keys in 1000 directories, 100-byte values, once each, then stop
@@ -108,9 +108,8 @@ function init(args)
   if args[5] then
     wrk.headers["Authorization"] = args[5]
   end
-  if mode == "get" or mode == "quorum" then
-    local path = "/v2/keys/bench/get" .. (mode == "quorum" and "?quorum=true" or "")
-    local only = wrk.format("GET", path)
+  if mode == "get" then
+    local only = wrk.format("GET", "/v2/keys/bench/get")
     request = function() return only end
   elseif mode == "traced" then
     request = traced("/v2/keys/bench/get")

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from benchmarks.history import peak_bytes
+from benchmarks.memory import peak_bytes
 from benchmarks.plan import Plan
 from benchmarks.samples import Sample, number
 from benchmarks.storage.servers import DEADLINE_S, Server
@@ -51,8 +51,7 @@ class Bench:
     def record(self, case: str, unit: str, kind: str, value: float) -> None:
         """Print a figure and keep it for the table."""
         self.samples.append(Sample(case, unit, kind, value))
-        name = self.plan.beside if kind == Kind.ETCD and self.plan.beside else kind
-        print(f"  {case}, {name}: {number(value)} {unit}", flush=True)
+        print(f"  {case}, {kind}: {number(value)} {unit}", flush=True)
 
     def record_memory(self, case: str, server: Server) -> None:
         """Record a server's current memory, with and without mapped files."""

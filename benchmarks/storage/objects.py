@@ -1,7 +1,6 @@
 """The data of the storage benchmarks, generated with little client CPU time.
 
-An object is a random value of 2 to 20 kB under `/registry/`.  Consecutive objects belong to
-different namespaces, so deleting a namespace frees a part of every file rather than whole files.
+An object is a random value of 2 to 20 kB under `/registry/`.
 """
 
 import random
@@ -37,11 +36,6 @@ def count_for(size_bytes: int) -> int:
     return max(NAMESPACES, size_bytes // MEAN_BYTES)
 
 
-def namespace(number: int) -> bytes:
-    """Return the key prefix of a namespace."""
-    return b"/registry/pods/ns-%d/" % number
-
-
 def key_of(number: int) -> bytes:
     """Return the key of an object."""
     return b"/registry/pods/ns-%d/pod-%09d" % (number % NAMESPACES, number)
@@ -73,15 +67,3 @@ def load(member: Member, puts: Iterator[PutRequest], txn_puts: int = TXN_PUTS) -
 def force_snapshot(member: Member, snapshot_count: int) -> None:
     """Append enough small log entries to trigger a snapshot that covers all earlier writes."""
     pour(member, "Put", [PutRequest(b"filler", b"")] * (snapshot_count + 1))
-
-
-def load_with_snapshots(member: Member, numbers: range, snapshot_count: int) -> None:
-    """Write objects, with a snapshot after each gigabyte and at the end.
-
-    Large transactions make so few log entries that etcd would otherwise never take a snapshot.
-    It would keep the whole load in its log, both in memory and on disk.
-    """
-    portion = count_for(10**9)
-    for first in range(0, len(numbers), portion + 1):
-        load(member, objects(numbers[first : first + portion + 1]))
-        force_snapshot(member, snapshot_count)

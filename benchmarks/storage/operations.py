@@ -10,7 +10,7 @@ from typing import BinaryIO
 
 from google.protobuf.message import Message
 
-from benchmarks.history import peak_bytes
+from benchmarks.memory import peak_bytes
 from benchmarks.storage.bench import MB, Bench
 from benchmarks.storage.objects import END, PREFIX, key_of
 from benchmarks.storage.servers import DEADLINE_S, Server
@@ -63,57 +63,10 @@ def status(member: Member) -> rpc.StatusResponse:
     return rpc.StatusResponse.FromString(ask(member, "Maintenance/Status", rpc.StatusRequest()))
 
 
-def list_pages(member: Member, count: int, revision: int) -> int:
-    """Read all `count` keys at a revision, a page at a time, and return the bytes received."""
-    request = rpc.RangeRequest(key=PREFIX, range_end=END, limit=PAGE_KEYS, revision=revision)
-    listed = size_bytes = 0
-    with BlockingClient([member.client_url]) as client:
-        while True:
-            (response,) = responses(client, "KV/Range", request)
-            page = rpc.RangeResponse.FromString(response)
-            listed += len(page.kvs)
-            size_bytes += len(response)
-            if not page.more:
-                break
-            request.key = page.kvs[-1].key + b"\0"
-    if listed != count:
-        raise ServerError(f"listed {listed:,} keys instead of {count:,}")
-    return size_bytes
-
-
-def watch_from_start(member: Member, count: int) -> int:
-    """Receive at least the `count` oldest events, and return the bytes received.
-
-    Every revision must have written objects, so that a gap in the events can be detected.
-    """
-    create = {"key": PREFIX, "range_end": END, "start_revision": 1}
-    received, size_bytes, revision = 0, 0, 1
-    with BlockingClient([member.client_url]) as client:
-        for response in responses(client, "Watch/Watch", rpc.WatchRequest(create_request=create)):
-            batch = rpc.WatchResponse.FromString(response)
-            if batch.canceled:
-                break
-            for event in batch.events:
-                if event.kv.mod_revision - revision not in (0, 1):
-                    raise ServerError(f"the watch has a gap after revision {revision}")
-                revision = event.kv.mod_revision
-            received += len(batch.events)
-            size_bytes += len(response)
-            if received >= count:
-                return size_bytes
-    raise ServerError(f"the watch ended after {received:,} of {count:,} events")
-
-
 def hash_kv(member: Member) -> int:
     """Return the hash of all retained versions."""
     response = ask(member, "Maintenance/HashKV", rpc.HashKVRequest())
     return rpc.HashKVResponse.FromString(response).hash
-
-
-def compact(member: Member) -> None:
-    """Discard all history, and wait until the member reports that it has been removed."""
-    request = rpc.CompactionRequest(revision=status(member).header.revision, physical=True)
-    ask(member, "KV/Compact", request)
 
 
 def back_up(member: Member, file: BinaryIO | None = None) -> int:

@@ -3,10 +3,9 @@
 import contextlib
 import os
 import time
-from collections.abc import Callable
 from pathlib import Path
 
-from benchmarks.settling import ENDED, is_taking_one
+from benchmarks.settling import is_taking_one
 from benchmarks.starts import UsualMember
 from benchmarks.units import cpu_us
 from tests.harness.process import Kind, ServerError
@@ -23,20 +22,10 @@ class Server(UsualMember):
     def __init__(self, kind: Kind, directory: Path, *options: str, name: str = "m1") -> None:
         super().__init__(kind, directory, QUOTA, *options, name=name)
         self.peers: list[str] = []  # the other members, as in --initial-cluster
-        self.limit_memory: Callable[[int], None] | None = None  # called with each new process ID
 
     @property
     def initial_cluster(self) -> str:
         return ",".join([*self.peers, super().initial_cluster])
-
-    def launch(self) -> None:
-        super().launch()
-        if self.limit_memory is not None:
-            self.limit_memory(self.pid)
-
-    def log_text(self) -> str:
-        """Return this process's log unconverted: with `--beside`, "etcd" is another etcdpy."""
-        return self.log_path.read_bytes()[self._log_offset :].decode(errors="replace")
 
     def written_bytes(self) -> int:
         """Return the bytes written to files, including those that are still in the page cache."""
@@ -65,10 +54,6 @@ class Server(UsualMember):
                 if status.st_nlink == 0 or path.is_relative_to(self.data_dir):
                     blocks[status.st_ino] = status.st_blocks
         return 512 * sum(blocks.values())
-
-    def snapshot_count(self) -> int:
-        """Return the number of snapshots that this process has finished."""
-        return len(ENDED.findall(self.log_text()))
 
     def wait_until_idle(self, quiet_s: float) -> None:
         """Wait until no snapshot is in progress and nothing has been written for `quiet_s`."""

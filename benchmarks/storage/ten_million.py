@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
-from benchmarks.history import peak_bytes
+from benchmarks.memory import peak_bytes
 from benchmarks.probe import quantile
 from benchmarks.storage import objects, operations
 from benchmarks.storage.bench import GB, MB, SNAPSHOT_COUNT, Bench

@@ -1,6 +1,6 @@
 // Repeats one operation on several connections:
 //
-//	clientv3 URL Range|Put|Txn|KeepAlive|Watch KEY VALUE CLIENTS SECONDS [CA_FILE CERT_FILE KEY_FILE]
+//	clientv3 URL Range|Put|Txn|KeepAlive|Watch KEY VALUE CLIENTS SECONDS
 //
 // Prints the number of failures, the duration and the latency of each operation, in microseconds.
 package main
@@ -17,7 +17,6 @@ import (
 	"time"
 
 	"go.etcd.io/etcd/clientv3"
-	"go.etcd.io/etcd/pkg/transport"
 )
 
 const (
@@ -32,10 +31,6 @@ var (
 
 func main() {
 	config := clientv3.Config{Endpoints: []string{os.Args[1]}}
-	if len(os.Args) > 7 {
-		files := transport.TLSInfo{TrustedCAFile: os.Args[7], CertFile: os.Args[8], KeyFile: os.Args[9]}
-		config.TLS = must(files.ClientConfig())
-	}
 	clients := make([]*clientv3.Client, must(strconv.Atoi(os.Args[5])))
 	for i := range clients {
 		clients[i] = must(clientv3.New(config))

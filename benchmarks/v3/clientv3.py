@@ -16,33 +16,16 @@ from tests.harness.process import ROOT, tied_to_parent
 PROGRAM = ROOT / "build" / "clientv3-load"
 
 
-def cases(suffix: str = "", *tls: str) -> list[Case]:
-    """Return Range and Put; none, and a word of it, where the client is not installed.
-
-    `tls` is the files of the CA, the certificate and its key.
-    """
+def cases() -> list[Case]:
+    """Return single calls and 1,000 watchers of one key; none without the client."""
     if not _build():
         return []
+    watch = partial(_run, "Watch")
     return [
-        Case(f"{one} by Go's client{suffix}", MANY, partial(_run, one, tls))
-        for one in ("Range", "Put")
-    ]
-
-
-def puts(*clients: int) -> list[Case]:
-    """Return Put for each number of clients; none without the client."""
-    run = partial(_run, "Put", ())
-    return [Case("Put by Go's client", count, run) for count in clients] if _build() else []
-
-
-def further_cases() -> list[Case]:
-    """Return Txn, keep-alives and 1,000 watchers of one key; none without the client."""
-    if not _build():
-        return []
-    watch = partial(_run, "Watch", ())
-    return [
-        Case("Txn by Go's client", MANY, partial(_run, "Txn", ())),
-        Case("KeepAlive by Go's client", MANY, partial(_run, "KeepAlive", ())),
+        *(
+            Case(f"{one} by Go's client", MANY, partial(_run, one))
+            for one in ("Range", "Put", "Txn", "KeepAlive")
+        ),
         *(Case("Events for 1,000 watchers by Go's client", one, watch) for one in (100, 1000)),
     ]
 
@@ -55,7 +38,7 @@ def _build() -> bool:
     return True
 
 
-def _run(method: str, tls: tuple[str, ...], url: str, clients: int, seconds: int) -> Load:
+def _run(method: str, url: str, clients: int, seconds: int) -> Load:
     words = [
         str(PROGRAM),
         url,
@@ -64,7 +47,6 @@ def _run(method: str, tls: tuple[str, ...], url: str, clients: int, seconds: int
         PUT.value.decode(),
         str(clients),
         str(seconds),
-        *tls,
     ]
     errors, duration_us, *times_us = map(
         int, subprocess.check_output(tied_to_parent(words)).split()

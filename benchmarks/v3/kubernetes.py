@@ -128,9 +128,7 @@ def build() -> None:
     go.build(Path(__file__).with_suffix(".go"), PROGRAM)
 
 
-def measure(
-    plan: Plan, sizes: Sequence[int] = SIZES, modes: Sequence[str] = tuple(RATES)
-) -> Iterator[Sample]:
+def measure(plan: Plan) -> Iterator[Sample]:
     """Measure each of the loads on a cluster of each size."""
     if not go.has_client():
         print(f"no Kubernetes load: {go.MISSING}")
@@ -138,8 +136,8 @@ def measure(
     build()
     with tempfile.TemporaryDirectory(dir=plan.directory) as place:
         made = Certificates(Path(place))
-        for size in sizes:
-            chosen = [mode for mode in modes if plan.selects(case_name(mode, size))]
+        for size in SIZES:
+            chosen = [mode for mode in RATES if plan.selects(case_name(mode, size))]
             if not chosen:
                 continue
             with contextlib.ExitStack() as stack:

@@ -101,7 +101,7 @@ def decode_v2_request(data: bytes) -> V2Request:
 
 
 def _match_v2_request(data: bytes) -> V2Request | None:
-    """Decode a request in etcd's own layout, several times faster. See benchmarks/migration.py."""
+    """Decode a request in etcd's own layout, several times faster."""
     head = _HEAD.match(data)
     if head is None:
         return None

@@ -1,7 +1,6 @@
 """Reads that need no event: of a single file, and of whether a path has changed.
 
-Most requests read a file, so they skip building an event and a view
-(benchmarks/steps/v2_request.py).
+Most requests read a file, so they skip building an event and a view.
 """
 
 from itertools import islice

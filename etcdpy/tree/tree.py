@@ -4,7 +4,7 @@ Each operation validates first and modifies afterwards, so an error changes only
 order of the checks (spec/v2/keys.md section 7) and the counter that each error increments (section
 20) are part of the API, however odd. Paths, including those in error causes, are clean internal
 paths. `now_ns` is the command's clock and is used only to compute `ttl_s`. The hot operations
-repeat some code for speed; benchmarks/steps/tree.py measures them.
+repeat some code for speed.
 """
 
 from collections.abc import Callable

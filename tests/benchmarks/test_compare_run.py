@@ -6,9 +6,9 @@ from dataclasses import replace
 
 import pytest
 
+from benchmarks.compare import clients
 from benchmarks.compare.cases import Case, Setup
 from benchmarks.compare.deployments import Deployment
-from benchmarks.overload import clients
 from tests.harness import go
 from tests.harness.process import ROOT
 from tests.harness.secure import Files

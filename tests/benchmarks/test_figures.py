@@ -36,7 +36,7 @@ def package(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
         path.parent.mkdir(parents=True)
         path.write_text(text)
         path.chmod(0o755)
-    monkeypatch.setattr(figures, "machine", lambda _: MACHINE)
+    monkeypatch.setattr(figures, "machine", lambda: MACHINE)
     monkeypatch.setattr(figures, "find_missing_tools", list)
     return tmp_path / "package"
 

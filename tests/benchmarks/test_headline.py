@@ -65,9 +65,12 @@ def test_a_compiled_build_is_an_additional_contender(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     words = ["--server", "etcdpy", "--compiled", str(tmp_path)]
-    for only, problem in (("tls", "needs --only"), ("kubernetes", "has no compiled build")):
+    for part, problem in (
+        ("--storage=all", "needs --only"),
+        ("--only=kubernetes", "has no compiled build"),
+    ):
         with pytest.raises(SystemExit):
-            parse([*words, "--only", only])
+            parse([*words, part])
         assert problem in capsys.readouterr().err
     (tmp_path / "etcdpy").mkdir()
     (tmp_path / "etcdpy" / "module.so").touch()

@@ -22,18 +22,13 @@ def test_storage_cases_replace_the_usual_parts() -> None:
     assert plan.storage == tuple(STORAGE_CASES) == tuple(runner.CASES)
 
 
+@pytest.mark.soak
 @pytest.mark.parametrize(
     ("case", "unit"),
     [
-        ("large", "MB on disk"),
-        pytest.param("writes", "MB written", marks=pytest.mark.soak),
-        pytest.param("writes-v2", "MB written", marks=pytest.mark.soak),
-        pytest.param("restart", "s to first read", marks=pytest.mark.soak),
-        pytest.param("reads", "MB at peak", marks=pytest.mark.soak),
-        pytest.param("bulk", "s", marks=pytest.mark.soak),
-        pytest.param("shrink", "disk / fresh", marks=pytest.mark.soak),
-        pytest.param("old-versions", "s to first read", marks=pytest.mark.soak),
-        pytest.param("ten-million", "MB resident", marks=pytest.mark.soak),
+        ("restore", "MB at peak"),
+        ("old-versions", "s to first read"),
+        ("ten-million", "MB resident"),
     ],
 )
 def test_a_case_reports_its_figures_and_removes_its_data(
@@ -52,7 +47,9 @@ def test_a_failed_case_is_reported_and_the_next_one_runs(
         with bench.prepared(Kind.ETCDPY):
             raise ServerError("failed")
 
-    monkeypatch.setitem(runner.CASES, "writes", fail)
-    monkeypatch.setitem(runner.CASES, "stall", lambda bench: bench.record("next", "s", "etcdpy", 1))
-    assert [sample.unit for sample in run(tmp_path, "writes", "stall")] == ["errors", "s"]
+    monkeypatch.setitem(runner.CASES, "restore", fail)
+    monkeypatch.setitem(
+        runner.CASES, "ten-million", lambda bench: bench.record("next", "s", "etcdpy", 1)
+    )
+    assert [sample.unit for sample in run(tmp_path, "restore", "ten-million")] == ["errors", "s"]
     assert list(tmp_path.iterdir()) == []

@@ -23,8 +23,8 @@ from etcdpy.http.http2.hpack import Field
 #: How often an idle connection is read before a call. The end of a connection that the server has
 #: closed may follow a ping, a GOAWAY and TLS session tickets.
 _CATCH_UP_READS_MAX: Final = 16
-#: A unary call first waits for its own socket alone, which halves its cost (`make bench`, part
-#: `python`). This limits each such wait, and thus the delay of a cancellation or a ping.
+#: A unary call first waits for its own socket alone, which halves its cost.
+#: This limits each such wait, and thus the delay of a cancellation or a ping.
 _DIRECT_WAIT_S: Final = 0.01
 #: The number of such waits: the headers, the message and the trailers may arrive separately.
 _DIRECT_WAITS: Final = range(3)

@@ -41,7 +41,7 @@ CLOSE_TIMEOUT_S: Final = 1.0
 _SCAN_INTERVAL_S: Final = 0.005
 
 #: Unary requests are written once this many are queued, so that the server works on them while the
-#: client prepares the next ones. Otherwise the two alternate (`make bench ARGS='--only python'`).
+#: client prepares the next ones. Otherwise the two alternate.
 BATCH_REQUESTS_MAX: Final = 16
 
 

@@ -46,7 +46,7 @@ class CallMeter:
         self._find_prefix = policy.find_prefix
 
     def count(self, call: "Call", request: bytes, bytes_out: int, took_ns: int) -> None:
-        """Count a request. This is on the path of every call; see `benchmarks.steps.usage`."""
+        """Count a request. This is on the path of every call."""
         origin = call.sender.origin
         if origin.is_internal:
             return

@@ -265,7 +265,7 @@ class HeadReader:
     def read(self, head: bytes, *, is_first: bool) -> Head | bytes:
         """Parse a complete head; return it, or an error response that may be empty."""
         first, _, block = head.partition(b"\n")
-        # Nearly all requests take this path, at a third of the cost: `benchmarks.steps.v2_request`.
+        # Nearly all requests take this path, at a third of the cost.
         words = first.split(b" ")
         method = _METHODS.get(words[0])
         if len(words) == 3 and words[2] == b"HTTP/1.1\r" and method is not None:

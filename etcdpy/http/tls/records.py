@@ -1,8 +1,7 @@
 """Encrypt and decrypt the data of a connection with pyOpenSSL, after its handshake.
 
 Each pyOpenSSL call costs microseconds, and an exception costs more. A typical request and its
-response are one record each, and together take two calls and raise no exception (`python -m
-benchmarks --only tls`).
+response are one record each, and together take two calls and raise no exception.
 Source: RFC 8446 section 5.1 for the record header.
 """
 

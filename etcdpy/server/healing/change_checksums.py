@@ -75,7 +75,7 @@ class ChangeChecksums:
         """Return the checksum of the nodes that the open window's v2 events have written.
 
         A replaced value does not count: a difference in it has just ended, and reading it would
-        double the cost (`python -m benchmarks --activity checks`).
+        double the cost.
         """
         count = self._tree.index - self._tree_index
         checksum = total = 0

@@ -37,7 +37,7 @@ class Metering:
         self._rejection = rejection._replace(headers=rejection.headers + RETRY_AFTER)
 
     def count(self, exchange: Exchange, bytes_out: int, took_ns: int) -> None:
-        """Count a request; a watch takes 0 ns. This is hot: see `benchmarks.steps.usage`."""
+        """Count a request; a watch takes 0 ns. This is on the path of every request."""
         head = exchange.head
         account = exchange.connection.origin.account
         if head.fields.authorization:

@@ -208,8 +208,7 @@ class KeysRenderer:
     ) -> bytes:
         """Encode a success response with the default framing, as a faster `wire.encode_parts`.
 
-        `date` is a Date header line. This is five times as fast as the general path
-        (benchmarks/steps/v2_request.py).
+        `date` is a Date header line. This is five times as fast as the general path.
         """
         if raft is not self._raft or date is not self._date:
             self._raft, self._date = raft, date

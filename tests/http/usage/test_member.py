@@ -14,7 +14,6 @@ import pytest
 from websockets.sync.client import connect as connect_websocket
 
 import etcdpy
-from benchmarks.steps.v2_request import enable_auth
 from etcdpy.http.usage.clients import Client
 from etcdpy.http.usage.summary import Counts, Snapshot
 from etcdpy.http.usage.usage import Usage
@@ -27,8 +26,21 @@ from tests.harness.raw_http import FORM_HEAD, ask, request
 from tests.harness.secure import Files
 from tests.http.backend import TreeBackend
 from tests.http.usage.metered import connect_v2
+from tests.tree import writes
 
 ME = Client("address", b"127.0.0.1")
+
+
+def enable_auth(backend: TreeBackend, headers: bytes) -> None:
+    """Enable authentication, with root's password already verified."""
+    for path, value in (
+        (b"/2/enabled", b"true"),
+        (b"/2/users/root", b'{"user":"root","password":"","roles":["root"]}'),
+    ):
+        writes.set_(backend.tree, path, value=value, now_ns=1)
+    user = backend.authorizer.store.find_user("root")
+    assert user is not None
+    backend.authorizer.credential_cache.add(headers, user)
 
 
 class Running:

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from benchmarks.history import peak_bytes
+from benchmarks.memory import peak_bytes
 from benchmarks.storage.servers import Server
 from benchmarks.v3.caller import pour
 from etcdpy.pb.requests import RangeRequest

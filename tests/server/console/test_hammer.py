@@ -1,6 +1,6 @@
 """Among 50 clients of a real cluster, the one that floods a prefix is found and can be limited.
 
-The times are only reported. `python -m benchmarks --activity hammer` measures them properly.
+The times are only reported.
 """
 
 import time
@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from benchmarks.activity import top, traffic
-from benchmarks.activity.traffic import DEADLINE_S, HAMMER_ADDRESS, HAMMER_PREFIX, OTHER_COUNT
 from tests.harness.cluster import Cluster
 from tests.harness.process import Kind, wait_until
+from tests.server.console import top, traffic
+from tests.server.console.traffic import DEADLINE_S, HAMMER_ADDRESS, HAMMER_PREFIX, OTHER_COUNT
 
 if TYPE_CHECKING:
     from playwright.sync_api import Page

@@ -218,7 +218,7 @@ class Subscription:
             self._send_shared(delivery)
             return
         self._metrics.events_count += len(batch.events)
-        # `send` and `WatchUsage.count` are inlined; see `benchmarks.steps.usage`.
+        # `send` and `WatchUsage.count` are inlined for speed.
         call.send(b"".join([header, self.id_field, *batch.events]))
         if self._usage is not None:
             usage = self._usage.usage

@@ -8,8 +8,8 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from benchmarks.activity.traffic import DEADLINE_S, HAMMER_ADDRESS, HAMMER_PREFIX
 from tests.harness.process import Member, ServerError, tied_to_parent, wait_until
+from tests.server.console.traffic import DEADLINE_S, HAMMER_ADDRESS, HAMMER_PREFIX
 
 
 def read(member: Member) -> dict[str, Any]:

@@ -1,4 +1,4 @@
-"""Builds and runs the Go program that has the bystanders, the noisy clients and the loaders."""
+"""Builds and runs the Go program that has the clients and simulates their links."""
 
 import contextlib
 import hashlib
@@ -16,7 +16,7 @@ from tests.harness.process import ROOT, Member, ServerError, tied_to_parent
 _SOURCES = sorted(Path(__file__).parent.glob("*.go"))
 _DIGEST = hashlib.sha256(b"".join(source.read_bytes() for source in _SOURCES)).hexdigest()
 #: Named after its sources: a program from another commit would ignore the fields that it lacks.
-PROGRAM = ROOT / "build" / f"overload-clients-{_DIGEST[:12]}"
+PROGRAM = ROOT / "build" / f"compare-clients-{_DIGEST[:12]}"
 
 
 def build() -> None:

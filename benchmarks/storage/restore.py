@@ -1,4 +1,4 @@
-"""The time and peak memory of `etcdpy restore` and `etcdpy import` for 2 GB of objects."""
+"""The time and peak memory of both kinds of restore, for 2 GB of objects."""
 
 import sys
 from pathlib import Path
@@ -14,8 +14,8 @@ from tests.harness.shipping import key_flag, wait_for_checkpoints
 SIZE_BYTES = 2 * GB
 
 
-def measure_restore(bench: Bench) -> None:
-    """Restore from S3 what a member shipped while it was loaded."""
+def measure(bench: Bench) -> None:
+    """Restore from S3 what a member shipped while it was loaded, and then its snapshot file."""
     size_bytes = bench.scaled(SIZE_BYTES)
     count = objects.count_for(size_bytes)
     with bench.directory() as place, SeaweedFS(place / "s3") as s3:
@@ -23,28 +23,14 @@ def measure_restore(bench: Bench) -> None:
         with bench.started(Kind.ETCDPY, f"--backup-url={url}", key) as source:
             objects.load(source, objects.objects(range(count)))
             wait_for_checkpoints([source], DEADLINE_S)
-        _measure(bench, f"restore {size_text(size_bytes)} from S3", count, "restore", url, key)
-
-
-def measure_imports(bench: Bench) -> None:
-    """Import the directory of a killed etcd, and a snapshot file that it saved before."""
-    if Kind.ETCD not in bench.plan.kinds or bench.plan.beside:
-        print("  skipped, because the real etcd is needed to write the sources")
-        return
-    size_bytes = bench.scaled(SIZE_BYTES)
-    count, case = objects.count_for(size_bytes), f"import {size_text(size_bytes)} from"
-    with bench.directory() as place:
-        snapshot = place / "snapshot.db"
-        with bench.started(Kind.ETCD, bench.snapshot_flag) as source:
-            objects.load_with_snapshots(source, range(count), bench.snapshot_count)
-            with snapshot.open("wb") as file:
+            with (snapshot := place / "snapshot.db").open("wb") as file:
                 operations.back_up(source, file)
-            source.kill()
-            _measure(bench, f"{case} etcd's directory", count, "import", str(source.data_dir))
-        _measure(bench, f"{case} a snapshot file", count, "import", str(snapshot))
+        case = f"restore {size_text(size_bytes)} from"
+        _measure(bench, f"{case} S3", count, "etcdpy", "restore", url, key)
+        _measure(bench, f"{case} a file", count, "etcdutl", "snapshot", "restore", str(snapshot))
 
 
-def _measure(bench: Bench, case: str, count: int, *arguments: str) -> None:
+def _measure(bench: Bench, case: str, count: int, program: str, *arguments: str) -> None:
     """Run a command that creates a member, then check that the member serves all objects."""
     with bench.prepared(Kind.ETCDPY) as server:
         flags = {
@@ -53,7 +39,7 @@ def _measure(bench: Bench, case: str, count: int, *arguments: str) -> None:
             "initial-advertise-peer-urls": server.peer_url,
             "initial-cluster": server.initial_cluster,
         }
-        words = [str(Path(sys.executable).with_name("etcdpy")), *arguments]
+        words = [str(Path(sys.executable).with_name(program)), *arguments]
         words += [f"--{name}={value}" for name, value in flags.items()]
         operations.measure_command(bench, case, server, words, server.directory)
         server.start(DEADLINE_S)

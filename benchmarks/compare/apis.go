@@ -6,8 +6,10 @@ import (
 	"bufio"
 	"bytes"
 	"context"
+	"encoding/binary"
 	"fmt"
 	"io"
+	"math"
 	"math/rand"
 	"net"
 	"net/http"
@@ -15,6 +17,7 @@ import (
 
 	"github.com/gogo/protobuf/jsonpb"
 	"github.com/gogo/protobuf/proto"
+	"go.etcd.io/etcd/clientv3"
 	"go.etcd.io/etcd/etcdserver/api/v3lock/v3lockpb"
 	pb "go.etcd.io/etcd/etcdserver/etcdserverpb"
 	"google.golang.org/grpc"
@@ -259,4 +262,48 @@ func (c *v2) lock(ctx context.Context, name string) error {
 
 func (c *v2) renew(ctx context.Context) error {
 	return errorOf(c.call(ctx, "PUT", c.held, fmt.Sprint("refresh=true&prevExist=true&ttl=", longTTL)))
+}
+
+// counting is a codec that only counts one field of a response. Decoding the responses would
+// take much of the CPU time that the members need.
+type counting struct{ field uint64 }
+
+func (counting) Name() string { return "proto" }
+
+func (counting) Marshal(request any) ([]byte, error) {
+	return request.(interface{ Marshal() ([]byte, error) }).Marshal()
+}
+
+func (c counting) Unmarshal(data []byte, count any) error {
+	for len(data) > 0 { // Range and Watch responses have only varints and delimited fields
+		tag, tagBytes := binary.Uvarint(data)
+		value, valueBytes := binary.Uvarint(data[tagBytes:])
+		data = data[tagBytes+valueBytes:]
+		if tag&7 == 2 {
+			data = data[value:]
+		}
+		if tag>>3 == c.field {
+			*count.(*int)++
+		}
+	}
+	return nil
+}
+
+var (
+	countKeys   = grpc.ForceCodec(counting{2})
+	countEvents = grpc.ForceCodec(counting{11})
+	anySize     = grpc.MaxCallRecvMsgSize(math.MaxInt32)
+)
+
+func wholePrefix(prefix string) *pb.RangeRequest {
+	end := clientv3.GetPrefixRangeEnd(prefix)
+	return &pb.RangeRequest{Key: []byte(prefix), RangeEnd: []byte(end)}
+}
+
+var smallValue = randomValue(256)
+
+func randomValue(size int) string {
+	value := make([]byte, size)
+	rand.Read(value)
+	return string(value)
 }

@@ -1,7 +1,6 @@
 """A gRPC connection with no more than a load needs: calls go out, frames are counted.
 
-For what h2load cannot do: another key in each call, and watches whose events are counted.  Its
-windows are wide open and it decodes no head, so that a call costs it a few microseconds.
+Its windows are wide open and it decodes no head, so that a call costs it a few microseconds.
 """
 
 import socket

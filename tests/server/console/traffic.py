@@ -13,13 +13,13 @@ from collections.abc import Sequence
 from multiprocessing.connection import Connection
 from typing import NamedTuple, Self
 
-from benchmarks.v3.bare import PORTION_BYTES, BareConnection
 from benchmarks.v3.caller import call, path_of
 from benchmarks.wrk import Load
 from etcdpy.http.grpc.messages import pack
 from etcdpy.pb.requests import PutRequest, RangeRequest
 from tests.harness.child import tie
 from tests.harness.process import Member, ServerError, wait_until
+from tests.server.console.bare_grpc import PORTION_BYTES, BareConnection
 
 VALUE = b"v" * 256
 OTHER_COUNT = 49

@@ -1,1 +1,0 @@
-"""The cost of single steps inside a member. Run each as `python -m benchmarks.steps.NAME`."""
