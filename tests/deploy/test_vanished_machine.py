@@ -1,6 +1,6 @@
 """Every wait without a time limit notices that its member's machine is gone.
 
-One member plays three machines, each at its own loopback address in a private network. The kernel's
+One member plays all machines, each at its own loopback address in a private network. The kernel's
 timers take 45 real seconds, so all the waits run side by side.
 
 Source: docs/internals/clients.md.
@@ -19,18 +19,31 @@ import pytest
 from tests.deploy.network import DEADLINE_S, SOURCES
 from tests.harness.originals import find_original
 from tests.harness.process import ROOT, tied_to_parent
+from tests.harness.secure import Files
 
 OFF, REBOOTED, SPARE = (f"http://127.0.0.{number}:2379" for number in (2, 3, 4))
-LOCAL = "http://127.0.0.1:2379"
+LOCAL, PAUSED = "http://127.0.0.1:2379", "http://127.0.0.1:3379"
 #: At first the spare is down, so that every client chooses the machine that will vanish.
 BEFORE = "ip daddr 127.0.0.4 tcp dport 2379 reject with tcp reset"
 #: A machine that has booted sends nothing on an old connection, but resets it if a packet arrives.
 AFTER = """
 ip daddr 127.0.0.2 drop
 ip saddr 127.0.0.2 drop
+ip daddr 127.0.0.5 tcp dport 2379 reject
+ip saddr 127.0.0.5 ip protocol tcp drop
+ip daddr 127.0.0.1 tcp dport 2443 drop
+ip saddr 127.0.0.1 tcp sport 2443 drop
 ip daddr 127.0.0.3 tcp dport 2379 reject with tcp reset
 ip saddr 127.0.0.3 tcp flags & rst == 0 drop
 """
+#: Watches that lose all of their endpoints until the network returns.
+CUT_OFF = {
+    "one endpoint": OFF,
+    "handler": OFF,
+    "two endpoints": f"{OFF},{OFF}",
+    "firewall": "http://127.0.0.5:2379",
+    "TLS": "https://127.0.0.1:2443",
+}
 PYTHON = shlex.quote(sys.executable)
 ETCDPY, ETCDCTL = f"{PYTHON} -m etcdpy", f"{PYTHON} -m etcdpy.cli.etcdctl"
 CURL = "curl -fsN --retry 100 --retry-delay 1 --retry-all-errors"
@@ -56,20 +69,12 @@ channel = grpc.insecure_channel("127.0.0.1:4003")
 for response in channel.stream_stream("/etcdserverpb.Watch/Watch")(iter(requests.get, None)):
     print(response)
 """
-#: The kernel sends no keepalive probes while a request is unacknowledged.
-POLLER = """
-import http.client, time
-connection = http.client.HTTPConnection("127.0.0.1", 4002)
-while True:
-    connection.request("GET", "/v2/keys/dir/key")
-    print(connection.getresponse().read())
-    time.sleep(1)
-"""
 PROXIES = {
     4001: "--proxy on --data-dir proxy --listen-client-urls http://127.0.0.1:4001"
     " --initial-cluster default=http://127.0.0.1:2380",
     4002: f"gateway start --endpoints {OFF} --listen-addr 127.0.0.1:4002",
     4003: f"grpc-proxy start --endpoints {OFF},{SPARE} --listen-addr 127.0.0.1:4003",
+    4005: f"gateway start --endpoints {PAUSED} --listen-addr 127.0.0.1:4005",
 }
 
 
@@ -83,7 +88,6 @@ def list_waits():
     v3 = f"{ETCDCTL} --dial-timeout 60s watch key --endpoints"
     scripts = f"MEMBERS='{OFF} {SPARE}' sh {shlex.quote(str(ROOT))}/examples/curl"
     waits = {
-        "exec-watch, off": (v2(ETCDCTL, OFF), "exit 4"),
         "exec-watch, rebooted": (v2(ETCDCTL, REBOOTED), "exit 4"),
         "exec-watch, spare": (v2(ETCDCTL, f"{OFF},{SPARE}"), "new-value"),
         "watch": (f"{v3} {OFF},{SPARE}", "new-value"),
@@ -92,7 +96,6 @@ def list_waits():
         "AsyncClient": (f"{PYTHON} -uc '{ASYNC_CLIENT}'", "new-value"),
         "v2 proxy": (stream(4001), "exit 18"),
         "gateway": (stream(4002), "exit"),
-        "gateway, request in flight": (f"{PYTHON} -uc '{POLLER}'", "exit 1"),
         "gRPC proxy": (f"{PYTHON} -uc '{GRPC_CLIENT}'", "new-value"),
         "follow.sh": (f"{scripts}/follow.sh /dir 1", "new-value"),
         "mirror.sh": (f"{scripts}/mirror.sh /dir listing cat listing", "new-value"),
@@ -155,8 +158,18 @@ def test_every_wait_notices_a_vanished_machine(network):
     except subprocess.CalledProcessError:
         pytest.skip("needs nft, and a kernel that supports it")
     shell.filter_packets(BEFORE)
-    urls = f"--listen-client-urls http://0.0.0.0:2379 --advertise-client-urls {OFF}"
-    shell.start("member", f"{ETCDPY} --enable-v2 --data-dir member {urls}")
+    files = Files.make(shell.directory / "files")
+    flags = f"--listen-client-urls http://0.0.0.0:2379,{CUT_OFF['TLS']}"
+    flags += f" --advertise-client-urls {OFF} {shlex.join(files.server.flags(''))}"
+    shell.start("member", f"{ETCDPY} --enable-v2 --data-dir member {flags}")
+    flags = f"--listen-client-urls {PAUSED} --advertise-client-urls {PAUSED}"
+    shell.run("mkfifo signals; head -c 1000000 /dev/zero | tr '\\0' x >large")
+    shell.start(
+        "paused member",
+        f"{ETCDPY} --enable-v2 --data-dir paused {flags} --listen-peer-urls http://127.0.0.1:3380"
+        " & while read name; do kill -$name $!; done <>signals",
+    )
+    shell.run(f"{CURL} {PAUSED}/health")
     shell.run(f"{CURL} -XPUT {LOCAL}/v2/keys/token/_config/size -d value=3")
     for port, arguments in PROXIES.items():
         shell.start(port, f"{ETCDPY} {arguments}")
@@ -165,8 +178,21 @@ def test_every_wait_notices_a_vanished_machine(network):
     shell.start("idle", f"ETCDCTL_API=2 {ETCDCTL} --no-sync -C {LOCAL} watch --after-index 1 /idle")
     v2 = f"ETCDCTL_API=2 {ETCDCTL} --no-sync --timeout 60s"
     shell.start("first event", f"{v2} -C {OFF},{SPARE} watch /once")
-    watchers = f"{CURL} {LOCAL}/v2/stats/store | grep -q '\"watchers\":2'"
+    for name, urls in CUT_OFF.items():
+        flags = f"--timeout 5s --ca-file {files.authority.path} -C {urls}"
+        command = "watch --forever /once"
+        if name == "handler":
+            command = "exec-watch --after-index 1 /once -- printenv ETCD_WATCH_VALUE"
+        shell.start(name, f"{v2} {flags} {command}")
+    watchers = f"{CURL} {LOCAL}/v2/stats/store | grep -q '\"watchers\":{2 + len(CUT_OFF)}'"
     shell.run(f"until {watchers}; do sleep 0.1; done")
+    shell.run("echo STOP >signals")
+    uploads = {
+        "upload": f"{v2} --timeout 1h --total-timeout 1h -C {PAUSED} set /large <large",
+        "upload, gateway": "curl -fsS -H Expect: -T large http://127.0.0.1:4005/v2/raw/large",
+    }
+    for name, line in uploads.items():
+        shell.start(name, line)
     waits = list_waits()
     for name, (line, _) in waits.items():
         shell.start(name, line)
@@ -177,6 +203,12 @@ def test_every_wait_notices_a_vanished_machine(network):
     shell.filter_packets(AFTER)
     shell.run(f"{CURL} -XPUT {LOCAL}/v2/keys/once -d value=meanwhile")
     shell.write_until("new-value", noticed | {"first event": "meanwhile"})
+    shell.write_until("new-value", dict.fromkeys(CUT_OFF, "retrying"))
     # A machine that is up may have nothing to report for just as long.
     shell.run(f"{CURL} -XPUT {LOCAL}/v2/keys/idle -d value=event")
     shell.write_until("new-value", {"idle": "event\nexit 0"})
+
+    shell.filter_packets("")
+    shell.run("echo CONT >signals")
+    resumed = dict.fromkeys(CUT_OFF, "meanwhile")
+    shell.write_until("new-value", resumed | dict.fromkeys(uploads, "exit 0"))

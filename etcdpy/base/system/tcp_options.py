@@ -17,9 +17,8 @@ with suppress(ImportError):  # the async client also runs on Windows, and needs 
 
 #: The idle time before the first probe, and the interval between probes, as in Go.
 KEEPALIVE_S = 30
-#: The same for an outgoing connection, and how long its server's machine may stay silent. macOS has
-#: no option for the latter, but its default of 8 probes takes as long.
-_SERVER_PROBE_S, _SERVER_SILENCE_MS_MAX = 5, 45_000
+#: The same for an outgoing connection, and how many probes may be lost, which is macOS's default.
+_SERVER_PROBE_S, _SERVER_PROBES_MAX = 5, 8
 #: A client that has closed its side of the connection, as `nc -N` does, may still be reading. If
 #: the server has not begun its request after this time, the client is taken to have left.
 HALF_CLOSE_WAIT_S = 5
@@ -38,7 +37,7 @@ def _find_keepalive_options() -> tuple[int, ...]:
 _KEEPALIVE_OPTIONS = _find_keepalive_options()
 _NOTSENT_LOWAT: int = getattr(socket, "TCP_NOTSENT_LOWAT", 25 if sys.platform == "linux" else 0)
 _MACOS_SO_NWRITE = 0x1024
-_LINUX_TCP_USER_TIMEOUT = 18
+_LINUX_TCP_KEEPCNT = 6
 _LINUX_TCP_INFO, _LINUX_CLOSE, _LINUX_CLOSE_WAIT = 11, 7, 8
 #: `tcpi_state` and `tcpi_last_data_recv` of Linux's `struct tcp_info`.
 _STATE_AND_SILENCE_MS = struct.Struct("B51xI")
@@ -53,14 +52,24 @@ def enable_keepalive(connection: socket.socket, interval_s: int = KEEPALIVE_S) -
 
 
 def detect_vanished_server(connection: socket.socket) -> None:
-    """Make an outgoing connection fail once the server's machine has been silent for 45 seconds."""
+    """Make an idle connection fail once the server's machine has been silent for 45 seconds."""
     with suppress(OSError):  # a Unix socket, or one that has already been reset
         enable_keepalive(connection, _SERVER_PROBE_S)
         if sys.platform == "linux":
-            # Unacknowledged data suspends the probes, and would be retransmitted for 15 minutes.
-            connection.setsockopt(
-                socket.IPPROTO_TCP, _LINUX_TCP_USER_TIMEOUT, _SERVER_SILENCE_MS_MAX
-            )
+            # TCP_USER_TIMEOUT would also cover sent data, but fail an upload to a paused member.
+            connection.setsockopt(socket.IPPROTO_TCP, _LINUX_TCP_KEEPCNT, _SERVER_PROBES_MAX)
+
+
+def has_server_vanished(connection: socket.socket) -> bool:
+    """Return whether a connection has lost all of its probes. It is always false except on Linux.
+
+    The error does not show this: it may be a firewall's, and Python's TLS may report a normal end.
+    """
+    with suppress(OSError):
+        if sys.platform == "linux":
+            *_, probes = connection.getsockopt(socket.IPPROTO_TCP, _LINUX_TCP_INFO, 4)
+            return probes >= _SERVER_PROBES_MAX
+    return False
 
 
 def limit_unsent(connection: socket.socket, bytes_max: int) -> None:

@@ -15,7 +15,7 @@ from etcdpy.base.go.addresses import without_zone
 from etcdpy.base.go.os_errors import describe_dial
 from etcdpy.base.lazy import ssl
 from etcdpy.base.lookups import LookupTimeoutError, address_of, start_lookup
-from etcdpy.base.system.tcp_options import detect_vanished_server
+from etcdpy.base.system.tcp_options import detect_vanished_server, has_server_vanished
 from etcdpy.http.grpc.endpoints import Endpoint, tls_or_default
 
 _READ_BYTES = 256 * 1024
@@ -46,6 +46,13 @@ class HttpError(Exception):
         self.is_timeout = is_timeout
         self.is_network_error = is_network_error
         self.headers: dict[str, str] = {}  # if only the body is missing
+
+
+class VanishedError(HttpError):
+    """The server's machine, or the network, has stopped responding on an open connection."""
+
+    def __init__(self) -> None:
+        super().__init__("read: connection timed out", TimeoutError("timed out"))
 
 
 class Server(NamedTuple):
@@ -190,7 +197,7 @@ def _connect(server: Server, deadline_s: float | None, step_s: float | None) -> 
             with ExitStack() as stack:
                 plain = stack.enter_context(socket.socket(family))
                 plain.settimeout(_timeout_s(deadline_s, step_s))
-                detect_vanished_server(plain)  # this also limits the dial
+                detect_vanished_server(plain)
                 plain.connect(address)
                 if not server.socket_path:
                     plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -291,6 +298,8 @@ class _Connection:
     def _read_more(self) -> bool:
         with self._guarded():
             data = self._socket.recv(_READ_BYTES)
+        if not data and has_server_vanished(self._socket):
+            raise VanishedError
         self._data += data
         return bool(data)
 
@@ -302,9 +311,11 @@ class _Connection:
             yield
         except TimeoutError as error:
             if error.errno:  # from the kernel: none of the caller's limits has expired
-                raise HttpError("read: connection timed out", error) from None
+                raise VanishedError from None
             raise HttpError("i/o timeout", error, is_timeout=True) from None
         except OSError as error:
+            if has_server_vanished(self._socket):
+                raise VanishedError from None
             raise HttpError("EOF", error) from None
 
 

@@ -5,7 +5,6 @@ Source: spec/v2/etcdctl2.md sections 1 and 2.
 """
 
 import copy
-import errno
 import json
 import os
 import re
@@ -28,8 +27,8 @@ from etcdpy.http.grpc.endpoints import tls_or_default
 _PORTS = {"http": 80, "https": 443}
 _REDIRECTS_MAX = 9  # so that at most ten requests are sent
 _OK, _UNAUTHORIZED = 200, 401
-#: When a connection times out, the kernel reports the last routing error, if there was one.
-_SILENCE_ERRORS = (errno.ETIMEDOUT, errno.EHOSTUNREACH, errno.ENETUNREACH)
+#: Limits each dial during an outage, because the kernel's own retries end up a minute apart.
+_REDIAL_S = 15
 #: In the JSON of a user. A form has no quotation marks, because it escapes them.
 _PASSWORD = r'("password": ?)"(?:[^"\\]|\\.)+"'
 SERVER_FAILED = 4
@@ -111,6 +110,8 @@ class Client(V2Client):
         self.deadline_s: float | None = None
         self._request_timeout_s = request_s
         self._resume_index = 0
+        #: Whether a watch that can resume has timed out, and no member has accepted it since.
+        self.is_cut_off = False
         #: Returns the credentials to use where the guest is rejected.
         self.other_login: Callable[[], bytes] | None = None
 
@@ -218,16 +219,17 @@ class Client(V2Client):
         A watch without an index resumes from where it began if its connection has timed out.
         Otherwise it would miss the events of the 45 seconds that this takes.
         """
-        if not request.target.endswith("&waitIndex=0"):
-            return super().request_at(endpoint, request, limits, file)
-        request = request._replace(target=f"{request.target[:-1]}{self._resume_index}")
+        if lacks_index := request.target.endswith("&waitIndex=0"):
+            request = request._replace(target=f"{request.target[:-1]}{self._resume_index}")
         try:
             return super().request_at(endpoint, request, limits, file)
-        except HttpError as error:
-            index = error.headers.get("x-etcd-index", "")
-            is_silent = getattr(error.os_error, "errno", None) in _SILENCE_ERRORS
-            if is_silent and index.isdecimal():
+        except http1.VanishedError as error:
+            if lacks_index and (index := error.headers.get("x-etcd-index", "")).isdecimal():
                 self._resume_index = self._resume_index or int(index) + 1
+            self.is_cut_off = not lacks_index or self._resume_index > 0
+            raise
+        except HttpError as error:
+            self.is_cut_off &= not error.headers
             raise
 
     def send_to(self, endpoint: str, request: V2Request) -> Response:
@@ -242,7 +244,8 @@ class Client(V2Client):
 
     def _limits(self, request: V2Request) -> Limits:
         head_s = None if request.is_watch else self._request_timeout_s or None
-        return Limits(head_s=head_s, deadline_s=self.deadline_s)
+        connect_s = _REDIAL_S if self.is_cut_off else None
+        return Limits(connect_s=connect_s, head_s=head_s, deadline_s=self.deadline_s)
 
 
 def are_https(urls: Sequence[str]) -> bool:

@@ -6,13 +6,14 @@ Source: spec/v2/etcdctl2.md section 4.
 import os
 import signal
 import sys
+import time
 from collections.abc import Iterator
 from contextlib import suppress
 
 from etcdpy.base.go.os_errors import reason_of
 from etcdpy.cli.etcdctl.errors import ArgumentsError, CtlError
 from etcdpy.cli.etcdctl.process import children
-from etcdpy.cli.etcdctl.v2.client import V2Request
+from etcdpy.cli.etcdctl.v2.client import Client, UnavailableError, V2Request
 from etcdpy.cli.etcdctl.v2.invocation import Invocation
 from etcdpy.cli.etcdctl.v2.keys import Node, key_of, request_keys, show, target_of
 
@@ -76,6 +77,21 @@ def _changes(invocation: Invocation, key: str) -> Iterator[Node]:
     is_recursive = str(invocation.options.is_on("recursive")).lower()
     while True:
         query = {"recursive": is_recursive, "wait": "true", "waitIndex": str(index)}
-        event = request_keys(client, V2Request("GET", target_of(key, query), is_watch=True))
+        event = _wait_for_event(client, V2Request("GET", target_of(key, query), is_watch=True))
         index = event["node"]["modifiedIndex"] + 1
         yield event
+
+
+def _wait_for_event(client: Client, request: V2Request) -> Node:
+    """Return the next event, however long a network outage lasts. Raises: RequestError."""
+    client.is_cut_off, reported = False, ""
+    while True:
+        try:
+            return request_keys(client, request)
+        except UnavailableError as error:
+            if not client.is_cut_off:
+                raise
+            if error.detail != reported:
+                reported = error.detail
+                print(f"{reported}etcdctl: no member responds; retrying", file=sys.stderr)
+        time.sleep(1)
