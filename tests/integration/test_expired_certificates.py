@@ -1,6 +1,8 @@
 """Members and etcdctl name an expired or rejected certificate, instead of a lost quorum."""
 
 import re
+import subprocess
+import sys
 from pathlib import Path
 
 from cryptography import x509
@@ -9,7 +11,7 @@ from etcdpy.base.manual import MANUAL
 from tests.cli.etcdctl.in_process import run
 from tests.harness.certificates import Authority, Pair, client_context
 from tests.harness.deadlines import DEADLINE_S
-from tests.harness.process import Kind, wait_until
+from tests.harness.process import ROOT, Kind, wait_until
 from tests.harness.secure import Files, SecureCluster, SecureMember, wait_for_condition
 
 RUNBOOK = f"see {MANUAL}/runbooks/certificates.md"
@@ -111,6 +113,16 @@ def test_etcdctl_names_the_certificate_that_fails(tmp_path: Path) -> None:
         }
         for pair, hint in hints.items():
             wait_for_hint(member, authority, pair, hint)
+
+        def is_shown_without_dependencies() -> bool:
+            words = [sys.executable, "-S", "-m", "etcdpy.cli.etcdctl", "get", "k"]
+            words += [f"--endpoints={member.client_url}", f"--cacert={authority.path}"]
+            words += [f"--cert={old.cert}", f"--key={old.key}", "--command-timeout=1s"]
+            done = subprocess.run(words, cwd=ROOT, capture_output=True, text=True, check=False)
+            assert "cryptography" not in done.stderr
+            return hints[old] in done.stderr
+
+        wait_until(is_shown_without_dependencies, DEADLINE_S, hints[old])
         authority.issue("server", days=-1)
         hint = "the server's certificate has expired"
         assert "quorum" not in wait_for_hint(member, authority, files.client, hint)

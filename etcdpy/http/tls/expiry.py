@@ -6,7 +6,6 @@ import time
 from etcdpy.http.tls.pem import decode_authorities
 from etcdpy.http.tls.reloading import read
 from etcdpy.http.tls.settings import TlsError
-from etcdpy.http.tls.signatures import is_signed_by
 from etcdpy.http.tls.x509 import Certificate, parse_certificate
 
 
@@ -23,6 +22,9 @@ def read_expiries(cert_file: str, ca_file: str = "") -> dict[str, float]:
         chain.append(issuer)
     expiries = {}
     if authorities:
+        # etcdctl, which passes no CA, must work without the `cryptography` package.
+        from etcdpy.http.tls.signatures import is_signed_by  # noqa: PLC0415
+
         issuers = [one for one in authorities if any(one.subject == c.issuer for c in chain)]
         # A CA's successor often has the same name.
         signers = [one for one in issuers if any(is_signed_by(c, one) for c in chain)]
