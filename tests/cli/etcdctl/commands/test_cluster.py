@@ -15,6 +15,7 @@ from etcdpy.testing import Etcd, EtcdCluster
 from etcdpy.tree.stored_membership import Member
 from tests.cli.etcdctl.in_process import run
 from tests.cli.etcdctl.scripted import scripted
+from tests.cli.etcdctl.terminal import run_on_terminal
 from tests.harness.cluster import Cluster
 from tests.harness.deadlines import DEADLINE_S
 from tests.harness.healing import KEYS, HealingCluster, keys_of
@@ -221,11 +222,15 @@ def test_a_packages_build_number_is_below_the_table_beside_other_builds(tmp_path
             wait_until(lambda: reported(member, field) == values, DEADLINE_S, str(values))
 
         expect(plain, "package_build", ["2b", None, None])
-        out = wait_for_status(plain.client_url, f"\n\nPackage builds: {packaged.name}=2b\n")
-        assert out.splitlines()[3].split()[2] == __version__
+        line = f"\n\nPackage builds: {packaged.name}=2b\n"
+        words = ["cluster", "status", f"--endpoints={plain.client_url}"]
+        wait_until(lambda: line in run_on_terminal(words, {})[1], DEADLINE_S, line)
+        assert "Package" not in wait_for_status(plain.client_url, "MEMBER")  # in a pipe
         for member in (packaged, old):
             expect(member, "version", [__version__, __version__, PREVIOUS_VERSION])
-        assert "Package" not in wait_for_status(old.client_url, "MEMBER")
+        assert (
+            "Package" not in run_on_terminal([*words[:2], f"--endpoints={old.client_url}"], {})[1]
+        )
         packaged.kill()
         expect(plain, "package_build", [None] * 3)
 
@@ -271,7 +276,8 @@ def test_invalid_arguments_are_rejected(args):
 
 
 @pytest.mark.parametrize("value", [HOSTILE, None, -1, [HOSTILE], {"a": HOSTILE}])
-def test_a_field_of_any_type_renders_as_printable_text(value):
+def test_a_field_of_any_type_renders_as_printable_text(value, monkeypatch):
+    monkeypatch.setattr("etcdpy.cli.etcdctl.commands.healing.status.is_terminal", lambda: True)
     names = ("name", "id", "role", "lag", "state", "detail", "peer_url", "reason", "alarm")
     rows = [dict.fromkeys((*names, "version", "is_compiled", "package_build"), value), value]
     report = dict.fromkeys(("members", "joiners", "alarms", "advice"), rows)

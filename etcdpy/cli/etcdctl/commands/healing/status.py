@@ -21,6 +21,7 @@ from etcdpy.cli.etcdctl.commands.top.view import (
 )
 from etcdpy.cli.etcdctl.errors import BAD_FEATURE, ArgumentsError, CallError, CtlError
 from etcdpy.cli.etcdctl.invocation import Invocation
+from etcdpy.cli.etcdctl.output.terminal import is_terminal
 
 #: The fields of the activity report that `-w json` prints.
 _FIELDS: Final = (
@@ -122,10 +123,9 @@ def render(report: Document) -> Iterator[str]:
     yield from lay_out(_COLUMNS, [_cells(member) for member in members], None)
     notes = [_describe_joiner(joiner) for joiner in rows_of(report, "joiners")]
     notes += (_describe_alarm(alarm, members) for alarm in rows_of(report, "alarms"))
-    # Not a column, because scripts take the rest of a row as its detail.
-    if builds := [
-        f"{_name(one)}={text}" for one in members if (text := text_of(one, "package_build"))
-    ]:
+    builds = [f"{_name(one)}={text}" for one in members if (text := text_of(one, "package_build"))]
+    # Scripts expect a healthy cluster's output to end with the table, and a row with its detail.
+    if builds and is_terminal():
         notes.append(f"Package builds: {', '.join(builds)}")
     if notes:
         yield from ("", *notes)
