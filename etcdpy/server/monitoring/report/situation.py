@@ -22,7 +22,7 @@ from etcdpy.tree.stored_membership import Member
 #: Replaces the reason of a joiner that is not a member yet, whose address no API would show.
 HIDDEN_REASON: Final = "only a root user can see who it is and why it waits"
 
-_LATE: Final = "{} is connected but slow: check its machine's load, or raise --command-timeout."
+_LATE: Final = "{} may only be slow: check its machine's load, or raise --command-timeout."
 #: `_advise` covers these conditions, also for releases that send none.
 _ADVISED_BY_STATE: Final = (State.SUSPENDED, State.DIVERGED)
 #: The problem that a member's condition is, unless it is a warning about that member.
@@ -102,12 +102,13 @@ def describe_situation(
         member = part.member
         own = [joiners.pop(url) for url in member.peer_urls if url in joiners]
         state, detail = _explain(part, waits.get(member.id, ""), own, is_full=is_full)
+        states[member] = state
         if state is MemberState.DOWN and part.outcome == NO_RESPONSE and has_leader(parts):
-            state = MemberState.UNKNOWN
+            # Only the advice differs: a frozen machine looks the same, and scripts look for `down`.
+            states[member] = MemberState.UNKNOWN
             late.append(Problem(Name.MEMBER, "", _LATE.format(_name(member))))
         if state is MemberState.DOWN and part.dial_failure and is_operator:
             detail += f" ({part.dial_failure[1]})"
-        states[member] = state
         rows[member.id] = {
             "is_learner": member.is_learner,
             "state": state.value,

@@ -85,9 +85,10 @@ def test_the_check_waits_for_slow_members_but_a_frozen_one_is_down(tmp_path, mon
 
 
 @pytest.mark.parametrize("role", ["leader", "follower"])
-def test_late_members_are_not_down_while_there_is_a_leader(role):
+def test_silent_members_are_down_but_only_a_warning_while_there_is_a_leader(role):
     report = merge(sample(role=role), NO_RESPONSE, NO_RESPONSE)
-    assert [row["state"] for row in report["members"]] == ["voting", "unknown", "unknown"]
+    assert [row["state"] for row in report["members"]] == ["voting", "down", "down"]
+    assert "Too few voters" not in str(report)
     assert {one["severity"] for one in report["problems"]} == {"warning"}
     assert "--command-timeout" in str(report["problems"])
     assert report["advice"]  # a script may wait for none before it restarts the next member
