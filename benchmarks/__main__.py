@@ -18,6 +18,7 @@ from benchmarks import (
     few_clients,
     kept,
     key_exchange,
+    production,
     summary,
     units,
     v2_parts,
@@ -127,6 +128,7 @@ RUN: dict[str, Callable[[Plan], Iterator[Sample]]] = {
     "v2-clients": v2_parts.measure_v2_clients,
     "kubernetes": kubernetes.measure,
     "million": v2_parts.measure_million,
+    "production": production.measure,
     "calls": run_calls,
     "failover": run_failover,
     "starts": run_starts,
@@ -136,7 +138,7 @@ RUN: dict[str, Callable[[Plan], Iterator[Sample]]] = {
 }
 #: The load generator that a part needs, and its Debian package.
 LOADED_BY = {
-    **dict.fromkeys(("few-clients", "v2-clients", "million", "units"), "wrk"),
+    **dict.fromkeys(("few-clients", "v2-clients", "million", "production", "units"), "wrk"),
     **dict.fromkeys(("calls", "versions"), "h2load"),
 }
 PACKAGES = {"wrk": "wrk", "h2load": "nghttp2-client"}

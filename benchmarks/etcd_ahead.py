@@ -38,7 +38,7 @@ CAUSES = (
         "start-up",
         "Python imports its modules, and an empty member with its own peer URL first waits 1.2 s "
         "for former peers.",
-        r"^start ",
+        r"^start |etcdctl",
     ),
     Cause(
         "waiting for the event loop",

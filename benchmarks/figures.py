@@ -30,7 +30,7 @@ STOP_S_MAX = 30
 
 def find_missing_tools() -> list[str]:
     """Return what must be installed first.  Without it, benchmarks would be silently skipped."""
-    missing = [name for name in ("wrk", "h2load") if shutil.which(name) is None]
+    missing = [name for name in ("curl", "wrk", "h2load") if shutil.which(name) is None]
     if not machine()["etcd"].startswith("etcd Version: 3.5."):
         missing.append("etcd 3.5 (make reference)")
     if not go.has_client():

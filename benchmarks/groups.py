@@ -37,6 +37,7 @@ GROUPS = (
     ),
     Group("v2-keys", "50,000 v2 keys", 170, "--only million --keys 50000 --rounds 1"),
     Group("v3-keys", "A million v3 keys", 300, "--only versions --rounds 1"),
+    Group("production", "The production cluster", 310, "--only production --seconds 2"),
 )
 
 

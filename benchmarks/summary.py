@@ -26,6 +26,7 @@ _MEASURES = {
     "ms": ("Time", " ms"),
     "s until all are gone": ("Time", " s"),
     "cpu ms": ("CPU time", " ms"),
+    "cpu ms a second": ("CPU time a second", " ms"),
     "MiB": ("Memory", " MiB"),
 }
 
