@@ -88,7 +88,7 @@ def list_waits():
     v3 = f"{ETCDCTL} --dial-timeout 60s watch key --endpoints"
     scripts = f"MEMBERS='{OFF} {SPARE}' sh {shlex.quote(str(ROOT))}/examples/curl"
     waits = {
-        "exec-watch, rebooted": (v2(ETCDCTL, REBOOTED), "exit 4"),
+        "exec-watch, rebooted": (v2(ETCDCTL, REBOOTED), "retrying"),
         "exec-watch, spare": (v2(ETCDCTL, f"{OFF},{SPARE}"), "new-value"),
         "watch": (f"{v3} {OFF},{SPARE}", "new-value"),
         "watch without pings": (f"{v3} {OFF},{SPARE} --keepalive-time 0", "new-value"),
@@ -150,13 +150,39 @@ class Shell:
             time.sleep(1)
 
 
-def test_every_wait_notices_a_vanished_machine(network):
+@pytest.fixture
+def shell(network):
     shell = Shell(network)
     shell.run("ip link set lo up")
     try:
         shell.run("nft add table ip test")
     except subprocess.CalledProcessError:
         pytest.skip("needs nft, and a kernel that supports it")
+    return shell
+
+
+def test_a_watch_gets_its_first_event_from_the_time_of_a_quick_reboot(shell):
+    files = Files.make(shell.directory / "files")
+    flags = f"--listen-client-urls http://0.0.0.0:2379,{CUT_OFF['TLS']}"
+    flags += f" --advertise-client-urls {LOCAL} {shlex.join(files.server.flags(''))}"
+    shell.start("member", f"{ETCDPY} --enable-v2 --data-dir member {flags}")
+    shell.run(f"{CURL} {LOCAL}/health")
+    shell.filter_packets(BEFORE)
+    v2 = f"ETCDCTL_API=2 {ETCDCTL} --no-sync --timeout 60s --ca-file {files.authority.path}"
+    urls = {"plain": REBOOTED, "TLS": CUT_OFF["TLS"]}
+    for name, url in urls.items():
+        shell.start(name, f"{v2} -C {url},{SPARE} watch /dir/key")
+    shell.run(f"until {CURL} {LOCAL}/v2/stats/store | grep -q '\"watchers\":2'; do sleep 0.1; done")
+    shell.filter_packets(f"ip daddr 127.0.0.3 drop{AFTER}")
+    shell.run(f"{CURL} -XPUT {LOCAL}/v2/keys/dir/key -d value=meanwhile")
+    shell.filter_packets(
+        f"tcp flags & rst != 0 accept\ntcp dport 2443 reject with tcp reset{AFTER}"
+    )
+    shell.write_until("later", dict.fromkeys(urls, "exit"))
+    assert [shell.output_of(name) for name in urls] == ["meanwhile\nexit 0\n"] * 2
+
+
+def test_every_wait_notices_a_vanished_machine(shell):
     shell.filter_packets(BEFORE)
     files = Files.make(shell.directory / "files")
     flags = f"--listen-client-urls http://0.0.0.0:2379,{CUT_OFF['TLS']}"
@@ -210,5 +236,5 @@ def test_every_wait_notices_a_vanished_machine(network):
 
     shell.filter_packets("")
     shell.run("echo CONT >signals")
-    resumed = dict.fromkeys(CUT_OFF, "meanwhile")
+    resumed = dict.fromkeys(CUT_OFF, "meanwhile") | {"exec-watch, rebooted": "new-value"}
     shell.write_until("new-value", resumed | dict.fromkeys(uploads, "exit 0"))

@@ -61,14 +61,15 @@ def detect_vanished_server(connection: socket.socket) -> None:
 
 
 def has_server_vanished(connection: socket.socket) -> bool:
-    """Return whether a connection has lost all of its probes. It is always false except on Linux.
+    """Return whether a connection ended with an unacknowledged probe. Only Linux reports that.
 
-    The error does not show this: it may be a firewall's, and Python's TLS may report a normal end.
+    The error does not show this: it may be a firewall's, or the reset of a machine that has booted
+    again, and Python's TLS may report a normal end.
     """
     with suppress(OSError):
         if sys.platform == "linux":
             *_, probes = connection.getsockopt(socket.IPPROTO_TCP, _LINUX_TCP_INFO, 4)
-            return probes >= _SERVER_PROBES_MAX
+            return probes > 0
     return False
 
 

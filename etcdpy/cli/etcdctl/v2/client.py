@@ -110,7 +110,7 @@ class Client(V2Client):
         self.deadline_s: float | None = None
         self._request_timeout_s = request_s
         self._resume_index = 0
-        #: Whether a watch that can resume has timed out, and no member has accepted it since.
+        #: Whether a resumable watch has lost its machine, and no member has accepted it since.
         self.is_cut_off = False
         #: Returns the credentials to use where the guest is rejected.
         self.other_login: Callable[[], bytes] | None = None
@@ -216,8 +216,8 @@ class Client(V2Client):
     ) -> Response:
         """Send a request to one endpoint. Raises: HttpError.
 
-        A watch without an index resumes from where it began if its connection has timed out.
-        Otherwise it would miss the events of the 45 seconds that this takes.
+        A watch without an index resumes from where it began if its member's machine has vanished.
+        Otherwise it would miss the events of up to 45 seconds.
         """
         if lacks_index := request.target.endswith("&waitIndex=0"):
             request = request._replace(target=f"{request.target[:-1]}{self._resume_index}")
