@@ -1,7 +1,7 @@
 """`etcdpy install`: installs a machine's folder as a systemd service."""
 
 import shutil
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Final
 
@@ -56,8 +56,9 @@ def _describe(change: Installation, *, has_changed: bool) -> str:
     if state["ActiveState"] != "active":  # new files may cure it at systemd's next attempt
         service.wait_for_life(state["NRestarts"] if has_changed else None)
         state = service.read_state()
-    if running.is_outdated(state, change.new):
-        return "To use them, run on one machine at a time: systemctl restart etcdpy"
+    with suppress(PermissionError):  # in a container, root may not inspect the process
+        if running.is_outdated(state, change.new):
+            return "To use them, run on one machine at a time: systemctl restart etcdpy"
     return "The member needs no restart."
 
 

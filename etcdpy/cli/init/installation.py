@@ -81,7 +81,8 @@ class Installation:
     @property
     def has_data(self) -> bool:
         """Whether the member would start with data."""
-        return Path(self.new.get("ETCD_DATA_DIR") or DATA, "member").exists()
+        settings = service.parse_unit_settings(self.state) | self.new
+        return Path(settings.get("ETCD_DATA_DIR") or DATA, "member").exists()
 
     def list_changes(self) -> list[Path]:
         """Return the files that `write` would change."""
@@ -102,7 +103,7 @@ class Installation:
         files = found.keys() & ("ETCDCTL_CACERT", "ETCDCTL_CERT", "ETCDCTL_KEY")
         return found | {name: str(self.folder / found[name]) for name in files}
 
-    def write(self) -> bool:
+    def write(self, *, has_other_work: bool = False) -> bool:
         """Write the files and register the service. Return whether there was anything to report."""
         folder, state, user = self.folder, self.state, _find_or_add_user()
         _warn_of_unreadable(install_checks.list_other_files(folder, self.new).values(), user)
@@ -117,7 +118,8 @@ class Installation:
         elif not self._is_first and self.needs_restart:
             write_file(running.OUTDATED, state["InvocationID"].encode())
         notes += [*_install_settings(folder), *cron.install(folder), *self._explain_edits()]
-        print(*map(printable, notes or [_NO_CHANGE]), sep="\n")
+        if notes or not has_other_work:
+            print(*map(printable, notes or [_NO_CHANGE]), sep="\n")
         print(f"Installed {folder}. The settings are in {SETTINGS}.", flush=True)
         # A member that has data cannot found an empty cluster, so it stays enabled.
         is_enabled = state["UnitFileState"] == "enabled"

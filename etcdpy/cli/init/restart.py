@@ -36,11 +36,10 @@ def converge(change: Installation, flags: Mapping[str, Any]) -> str:
     )
     action, is_switch = decide(facts), builds.find_linked() != build
     paths = [*change.list_changes(), *[builds.LINK] * is_switch]
-    used = change.old | running.read_environment(state)
+    used = service.parse_unit_settings(state) | change.old | running.read_environment(state)
     permission = Permission(used, change.read_login())
     if action in _RESTARTS:
-        for step in install_checks.list_unfinished(change.folder, used, change.new):
-            raise FatalError(f"{step} Nothing was changed")
+        _check_restart(change, used)
     is_working = facts.was_ready and (not _WAY_BACK.exists() or _is_proven(change, permission))
     try:
         if action is Action.RESTART_IF_PERMITTED:
@@ -53,7 +52,7 @@ def converge(change: Installation, flags: Mapping[str, Any]) -> str:
             _confirm(state, permission)
             if paths and is_working:
                 _keep_way_back(change.folder, flags, is_switch=is_switch)
-        change.write()
+        change.write(has_other_work=is_switch or action in _RESTARTS)
         if is_switch:
             builds.switch(build)
             print(printable(f"Switched {builds.LINK} to {build}."))
@@ -66,6 +65,21 @@ def converge(change: Installation, flags: Mapping[str, Any]) -> str:
         return f"{outcome}: {_await_member(change, permission, build, action)}"
     finally:
         permission.release()
+
+
+def _check_restart(change: Installation, used: Mapping[str, str]) -> None:
+    """Reject a restart with which the member would fail, or lose data."""
+    new = service.parse_unit_settings(change.state) | change.new
+    for step in install_checks.list_unfinished(change.folder, used, new):
+        raise FatalError(f"{step} Nothing was changed")
+    for name in ("ETCD_DATA_DIR", "ETCD_WAL_DIR"):
+        places = {Path(one.get(name, "")).resolve() for one in (used, new)}
+        if len(places) > 1 and change.state["ActiveState"] == "active":
+            raise FatalError(
+                f"{name} would change, and a copy of a running member's data lacks its latest"
+                " writes. Nothing was changed. Stop the member, move the data, run this command"
+                " again, and start the member"
+            )
 
 
 def _confirm(before: Mapping[str, str], permission: Permission) -> None:

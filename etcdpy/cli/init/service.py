@@ -1,6 +1,7 @@
 """Where an installed member's files are, and the state of its systemd service."""
 
 import os
+import re
 import shutil
 import subprocess
 import time
@@ -65,6 +66,11 @@ def read_state() -> dict[str, str]:
     """Return the service's properties. Raises: FatalError."""
     found = variables.parse(systemctl("show", f"-p{_PROPERTIES}", "etcdpy"))
     return dict.fromkeys(_PROPERTIES.split(","), "") | found
+
+
+def parse_unit_settings(state: dict[str, str]) -> dict[str, str]:
+    """Return the settings in the unit and its drop-ins. Those in `SETTINGS` override them."""
+    return dict(re.findall(r'\b(ETCD_\w+)=([^\s"]*)', state["Environment"]))
 
 
 def is_stopped(state: dict[str, str]) -> bool:

@@ -14,7 +14,7 @@ from etcdpy.cli.init import variables
 class Service:
     def __init__(self, root):
         self.root, self.process = root, None
-        self.state = {"Environment": "ETCD_DATA_DIR=/var/lib/etcdpy/data"}
+        self.state = {}
         self.socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
         self.socket.bind(f"\0{root.name}")
         self.socket.settimeout(0.05)
@@ -34,7 +34,7 @@ class Service:
 
     def start(self):
         Path("/var/lib/etcdpy").mkdir(exist_ok=True)
-        text = f"{self.state['Environment']}\n{Path('/etc/etcdpy.env').read_text()}"
+        text = "\n".join([*self.state["Environment"].split(), Path("/etc/etcdpy.env").read_text()])
         environment = variables.parse(text) | {"NOTIFY_SOCKET": f"@{self.root.name}"}
         self.process = subprocess.Popen(["/opt/etcdpy/bin/etcdpy"], env=environment)
         self.publish(
@@ -53,6 +53,9 @@ class Service:
             self.publish(ActiveState="inactive", MainPID=0)
         if verb in ("start", "restart") and not self.process:
             self.start()
+        if verb == "daemon-reload\n":
+            unit = variables.parse(Path("/etc/systemd/system/etcdpy.service").read_text())
+            self.publish(Environment=unit["Environment"])
         if verb in ("enable", "disable"):
             self.publish(UnitFileState=f"{verb}d")
         with suppress(TimeoutError):

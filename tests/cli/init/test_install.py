@@ -487,3 +487,14 @@ def test_uninstall_empties_a_linked_directory_of_secrets(machine):
     machine.uninstall()
     assert not files_in(machine.root / "opt/secrets")
     assert "etcdpy.token" not in machine.files
+
+
+def test_root_needs_no_permission_to_inspect_the_member(machine):
+    """In a container, root usually lacks CAP_SYS_PTRACE."""
+    machine.install("prod/db1")
+    with subprocess.Popen(["cat"], stdin=subprocess.PIPE, user=2379) as member:
+        machine.set_service("active", "success", MainPID=member.pid)
+        command = [sys.executable, "-m", "etcdpy", "install", "prod/db1"]
+        limits = ["--bounding-set=-all,+chown,+dac_override,+fowner", "--inh-caps=-all"]
+        code, output = machine.run("setpriv", *limits, *command)
+    assert (code, output.splitlines()[-1]) == (0, "The member needs no restart.")

@@ -226,6 +226,33 @@ def test_a_single_member_restarts_only_with_the_flag_and_only_for_a_reason(hosts
     assert "ETCD_FORCE_NEW_CLUSTER" in host.refuses("--allow-downtime")
 
 
+def test_a_member_never_restarts_with_a_copy_that_lacks_its_latest_writes(hosts):
+    (host,) = start(hosts[0])
+    host.shell("cd /var/lib/etcdpy; cp -a data copy")
+    host.etcdctl("put late value")
+    for line in ("WAL_DIR=/var/lib/etcdpy/copy/member/log", "DATA_DIR=/var/lib/etcdpy/copy"):
+        change(f"ETCD_WAL_DIR=\nETCD_{line}")
+        assert "Stop the member" in host.refuses("--allow-downtime")
+    host.await_state("inactive", "stop")
+    host.shell("cd /var/lib/etcdpy; rm -r copy; mv data copy")
+    assert "stays stopped" in host.converge()
+    host.await_state("active", "start")
+    assert host.etcdctl("get late") == "value"
+
+
+def test_a_member_whose_unit_names_its_data_directory_can_be_upgraded(hosts):
+    host = hosts[0]
+    init("prod", host.name)
+    host.shell(f"sed -i s,etcdpy/data,etcdpy/own, prod/{host.name}/etcdpy.service")
+    start(host)
+    host.add_build("new", SOURCES)
+    command = ["/opt/new/bin/etcdpy", "install", f"prod/{host.name}", "--restart"]
+    output = host.run(*command, "--allow-downtime")[1]
+    assert SERVES in output
+    assert "No file has changed" not in output
+    assert "No file has changed" in host.run(*command)[1]
+
+
 def test_a_full_cluster_gets_a_larger_quota_without_losing_its_protection(hosts):
     first, second, third = start(*hosts, settings="ETCD_QUOTA_BACKEND_BYTES=50000")
     first.etcdctl(f"put big {'x' * 45_000} || true")
