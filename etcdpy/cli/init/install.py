@@ -57,9 +57,9 @@ def _describe(change: Installation, *, has_changed: bool) -> str:
         service.wait_for_life(state["NRestarts"] if has_changed else None)
         state = service.read_state()
     with suppress(PermissionError):  # in a container, root may not inspect the process
-        if running.is_outdated(state, change.new):
-            return "To use them, run on one machine at a time: systemctl restart etcdpy"
-    return "The member needs no restart."
+        if not running.is_outdated(state, change.new):
+            return "The member needs no restart."
+    return "To use them, run on one machine at a time: systemctl restart etcdpy"
 
 
 COMMAND: Final = Command(

@@ -39,7 +39,7 @@ def converge(change: Installation, flags: Mapping[str, Any]) -> str:
     used = service.parse_unit_settings(state) | change.old | running.read_environment(state)
     permission = Permission(used, change.read_login())
     if action in _RESTARTS:
-        _check_restart(change, used)
+        _check_restart(change, used, "Nothing was changed")
     is_working = facts.was_ready and (not _WAY_BACK.exists() or _is_proven(change, permission))
     try:
         if action is Action.RESTART_IF_PERMITTED:
@@ -53,6 +53,8 @@ def converge(change: Installation, flags: Mapping[str, Any]) -> str:
             if paths and is_working:
                 _keep_way_back(change.folder, flags, is_switch=is_switch)
         change.write(has_other_work=is_switch or action in _RESTARTS)
+        if action in _RESTARTS:  # systemd has only now loaded an edited unit or drop-in
+            _check_restart(change, used, "The unit is installed, but the member was not restarted")
         if is_switch:
             builds.switch(build)
             print(printable(f"Switched {builds.LINK} to {build}."))
@@ -67,17 +69,17 @@ def converge(change: Installation, flags: Mapping[str, Any]) -> str:
         permission.release()
 
 
-def _check_restart(change: Installation, used: Mapping[str, str]) -> None:
+def _check_restart(change: Installation, used: Mapping[str, str], outcome: str) -> None:
     """Reject a restart with which the member would fail, or lose data."""
-    new = service.parse_unit_settings(change.state) | change.new
+    new = service.parse_unit_settings(service.read_state()) | change.new
     for step in install_checks.list_unfinished(change.folder, used, new):
-        raise FatalError(f"{step} Nothing was changed")
+        raise FatalError(f"{step} {outcome}")
     for name in ("ETCD_DATA_DIR", "ETCD_WAL_DIR"):
         places = {Path(one.get(name, "")).resolve() for one in (used, new)}
         if len(places) > 1 and change.state["ActiveState"] == "active":
             raise FatalError(
                 f"{name} would change, and a copy of a running member's data lacks its latest"
-                " writes. Nothing was changed. Stop the member, move the data, run this command"
+                f" writes. {outcome}. Stop the member, move the data, run this command"
                 " again, and start the member"
             )
 

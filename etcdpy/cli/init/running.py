@@ -29,6 +29,8 @@ def is_outdated(state: Mapping[str, str], settings: Mapping[str, str]) -> bool:
         return True
     if any(_is_newer(Path(one), state) for one in (str(UNIT), *state["DropInPaths"].split())):
         return True
+    if not _is_newer(SETTINGS, state):
+        return False  # a drop-in explains any difference
     used = read_environment(state)
     removed = [one for one in used if one.startswith(("ETCD", "AWS_"))]
     names = [
@@ -36,8 +38,7 @@ def is_outdated(state: Mapping[str, str], settings: Mapping[str, str]) -> bool:
         *(one for one in removed if f"{one}={used[one]}" not in state["Environment"]),
     ]
     changed = [name for name in names if settings.get(name, "") != used.get(name, "")]
-    # If the file is older than the process, a drop-in explains the difference.
-    return _is_newer(SETTINGS, state) and is_affected(state, changed)
+    return is_affected(state, changed)
 
 
 def runs(state: Mapping[str, str], build: Path) -> bool:

@@ -7,6 +7,7 @@ import shlex
 import shutil
 import subprocess
 import sys
+import time
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
@@ -497,4 +498,10 @@ def test_root_needs_no_permission_to_inspect_the_member(machine):
         command = [sys.executable, "-m", "etcdpy", "install", "prod/db1"]
         limits = ["--bounding-set=-all,+chown,+dac_override,+fowner", "--inh-caps=-all"]
         code, output = machine.run("setpriv", *limits, *command)
+        time.sleep(0.1)  # the clock of the files is coarse
+        start = {"ExecMainStartTimestampMonotonic": time.monotonic_ns() // 1000}
+        machine.set_service("active", "success", MainPID=member.pid, **start)
+        time.sleep(0.1)
+        append(machine.settings, "ETCD_SNAPSHOT_COUNT=7000")
+        assert "systemctl restart etcdpy" in machine.run("setpriv", *limits, *command)[1]
     assert (code, output.splitlines()[-1]) == (0, "The member needs no restart.")

@@ -253,6 +253,17 @@ def test_a_member_whose_unit_names_its_data_directory_can_be_upgraded(hosts):
     assert "No file has changed" in host.run(*command)[1]
 
 
+def test_a_member_does_not_restart_empty_because_of_a_new_unit(hosts):
+    (host,) = start(hosts[0])
+    host.shell(f"sed -i s,etcdpy/data,etcdpy/own, prod/{host.name}/etcdpy.service")
+    reload = "until grep -q etcdpy/own $0.state; do sleep 0.1; done"  # the real one waits too
+    append(host.root / "systemctl", f'[ "$1" != daemon-reload ] || {reload}')
+    script = f"/opt/etcdpy/bin/etcdpy install prod/{host.name} --restart --allow-downtime"
+    assert "was not restarted" in host.shell(script, 1)
+    assert "the member starts empty" in host.refuses("--allow-downtime")
+    assert host.starts == 1
+
+
 def test_a_full_cluster_gets_a_larger_quota_without_losing_its_protection(hosts):
     first, second, third = start(*hosts, settings="ETCD_QUOTA_BACKEND_BYTES=50000")
     first.etcdctl(f"put big {'x' * 45_000} || true")
