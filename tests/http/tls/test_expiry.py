@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from etcdpy.http.tls import expiry
+from etcdpy.http.tls import expiry, signatures
 
 
 @pytest.mark.parametrize(
@@ -27,7 +27,7 @@ def test_only_the_chain_counts(monkeypatch, cert, ca, expected):
     monkeypatch.setattr(expiry, "read", {"cert": cert, "ca": f"bad {ca}"}.get)
     monkeypatch.setattr(expiry, "decode_authorities", str.split)
     monkeypatch.setattr(expiry, "parse_certificate", parse)
-    monkeypatch.setattr(expiry, "is_signed_by", lambda one, ca: one.issuer == ca.subject)
+    monkeypatch.setattr(signatures, "is_signed_by", lambda one, ca: one.issuer == ca.subject)
     assert expiry.read_expiries("cert", "ca") == expected
 
 
