@@ -69,7 +69,7 @@ def measure(stand: Stand, seconds: int, rounds: int) -> Iterator[Sample]:
         ):
             yield from _measure_requests(name, server, of, requests, seconds)
         holders: list[tuple[str, Member]] = [("member", follower)]
-        if stand.proxy.kind is Kind.ETCDPY:  # etcd's, a connection for each watch, is in `proxy`
+        if stand.proxy.kind is Kind.ETCDPY:  # etcd's opens a connection for each watch
             holders.append(("proxy", stand.proxy))
         for name, holder in holders:
             samples = _measure_watches(name, holder, leader, stand)
@@ -96,6 +96,8 @@ def _measure_watches(name: str, server: Member, writer: Member, stand: Stand) ->
     print(f"  watches at the {name}, {server.kind}", file=sys.stderr, flush=True)
     count, kind = stand.watchers, server.kind
     writer.request("PUT", watchers.KEY, {"value": "0"})
+    for member in stand.cluster.members:  # or the new watches could get an earlier write
+        member.request("GET", f"{watchers.KEY}?quorum=true")
     before_us, before = cpu_us(server), pss_bytes(server.pid)
     with contextlib.closing(watchers.Crowd(server, count)) as crowd:
         yield Sample(

@@ -45,9 +45,9 @@ class Crowd:
                 raise TimeoutError(f"{len(missing)} of {len(sockets)} watches got nothing")
             for key, _ in self._selector.select(1.0):
                 held = missing.get(key.fd)
-                if held is None:
-                    raise ConnectionError("a watch got more than it waited for")
                 data = key.fileobj.recv(65536)  # type: ignore[union-attr]
+                if held is None:
+                    raise ConnectionError(f"a watch got more than it waited for: {data!r}")
                 if not data:
                     raise ConnectionError("a watch was cut")
                 held += data
