@@ -31,7 +31,7 @@ CAUSES = (
     Cause(
         "memory",
         "Recent v3 values are cached on the heap, while etcd's are in the page cache. "
-        "v2's keys are Python objects.",
+        "v2's keys are Python objects, and even an empty member holds Python and its modules.",
         r"; (MiB|MB|kB)",
     ),
     Cause(

@@ -1,8 +1,28 @@
 """The results that each table of the published pages shows, with readable labels."""
 
-from benchmarks import curl, few_clients, v2_clients
+from benchmarks import curl, few_clients, production, v2_clients
 from benchmarks.summary import Selection
 
+
+def _production(name: str, unit: str, label: str = "") -> Selection:
+    """Return a row with passwords, and the same row without."""
+    return {
+        (production.case_name(name, has_password=word == "with"), unit): (
+            f"{label or name}, {word} passwords"
+        )
+        for word in ("with", "without")
+    }
+
+
+PRODUCTION: Selection = {
+    key: label for one in production.CASES for key, label in _production(one.name, "req/s").items()
+}
+_AT_REST = production.case_name(production.AT_REST, has_password=True)
+PRODUCTION_COSTS: Selection = {
+    (_AT_REST, "MiB"): production.AT_REST,
+    (_AT_REST, "cpu ms a second"): production.AT_REST,
+    **_production(production.ETCDCTL, "ms"),
+}
 _BUSY, _PACED = ("req/s", "cpu us each", "p99 ms"), ("cpu us each", "p50 ms", "p99 ms")
 KUBERNETES: Selection = {
     (f"Kubernetes, {mode}, {size}", unit): f"{mode.capitalize()}, {size}"
@@ -14,6 +34,7 @@ README: Selection = {
     ("curl: GET", "req/s"): "v2 GET, a new connection each, as with curl",
     ("curl: PUT", "req/s"): "v2 PUT, a new connection each, as with curl",
     (f"{v2_clients.REPLICATED}, 64 conn", "req/s"): "v2 PUT from 64 clients, 3 members",
+    **_production("PUT by curl", "req/s", "v2 PUT, a curl process each, production cluster"),
     ("Kubernetes, busy, 3 members", "req/s"): "v3, the load of Kubernetes, 3 members",
 }
 FEW_CLIENTS: Selection = {
@@ -56,6 +77,8 @@ EMBEDDED: Selection = {
 #: By the name of their block.
 SELECTIONS: dict[str, Selection] = {
     "readme": README,
+    "production": PRODUCTION,
+    "production_costs": PRODUCTION_COSTS,
     "curl": {(case.name, "req/s"): case.name.removeprefix("curl: ") for case in curl.CASES},
     "few_clients": FEW_CLIENTS,
     "few_clients_latency": {(case, "p99 ms"): label for (case, _), label in FEW_CLIENTS.items()},
