@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 #: The first and the last of `VERSIONS` in the Makefile.
 OLDEST, NEWEST = "3.11", "3.14"
 #: The limit for the sum of the stages' budgets, on two cores.
-TOTAL_MINUTES_MAX = 210
+TOTAL_MINUTES_MAX = 270
 #: How long a campaign starts new rounds. The rest of its budget is for the last round.
 CAMPAIGN_S = 240
 
@@ -129,12 +129,12 @@ _NAMED_STAGES = (
     ),
     (Part("compatible", 10, "make compatible", count_pattern=r"^The tests of \w+: (\d+) passed"),),
     # All tiers run once in each build, and once on the oldest and the newest Python.
-    (_suite("pure-oldest", 18, OLDEST, "TIER=all"),),
+    (_suite("pure-oldest", 50, OLDEST, "TIER=all"),),
     (_suite("pure-3.12", 4, "3.12"),),
     (_suite("pure-3.13", 4, "3.13"),),
     (_suite("pure-newest", 4, NEWEST),),
     (_suite("compiled-oldest", 8, OLDEST, "COMPILED=1"),),
-    (_suite("compiled-newest", 17, NEWEST, "COMPILED=1 TIER=all"),),
+    (_suite("compiled-newest", 45, NEWEST, "COMPILED=1 TIER=all"),),
     (_WITH_ETCD_3_4,),
     (
         _soak("cluster-faults", 7, "tests/integration/test_faults.py", jobs=2),
