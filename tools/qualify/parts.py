@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 #: The first and the last of `VERSIONS` in the Makefile.
 OLDEST, NEWEST = "3.11", "3.14"
 #: The limit for the sum of the stages' budgets, on two cores.
-TOTAL_MINUTES_MAX = 270
+TOTAL_MINUTES_MAX = 280
 #: How long a campaign starts new rounds. The rest of its budget is for the last round.
 CAMPAIGN_S = 240
 
@@ -112,17 +112,17 @@ _NAMED_STAGES = (
         _simulate("mutants", 7, "tests.simulation.mutants", "mutants"),
     ),
     (
-        _soak("archives", 6, "tests/integration/test_archives.py"),
+        _soak("archives", 12, "tests/integration/test_archives.py"),
         _soak(
             "installation",
-            6,
+            12,
             "tests/packaging/test_wheel.py",
             "tests/packaging/test_over_installed.py",
             jobs=2,
         ),
         _soak(
             "alerts",
-            6,
+            12,
             "tests/server/monitoring/test_prometheus.py",
             "tests/server/monitoring/test_problem_alert.py",
         ),
