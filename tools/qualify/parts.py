@@ -7,9 +7,10 @@ from dataclasses import dataclass, field
 #: The first and the last of `VERSIONS` in the Makefile.
 OLDEST, NEWEST = "3.11", "3.14"
 #: The limit for the sum of the stages' budgets, on two cores.
-TOTAL_MINUTES_MAX = 280
+TOTAL_MINUTES_MAX = 360
 #: How long a campaign starts new rounds. The rest of its budget is for the last round.
 CAMPAIGN_S = 240
+_ACCEPTANCE_MINUTES = 30
 
 #: The skip messages that every part may have, and why. Any other skip fails its part.
 SKIPS = {
@@ -74,11 +75,11 @@ def _soak(
 
 def _acceptance(name: str, *selection: str) -> Part:
     command = f'"$QUALIFY_PYTHON" -m pytest {_REPORT} -m acceptance {shlex.join(selection)}'
-    return Part(f"acceptance-{name}", 14, command, selection=selection)
+    return Part(f"acceptance-{name}", _ACCEPTANCE_MINUTES, command, selection=selection)
 
 
-def _simulate(name: str, minutes: float, arguments: str, counted: str, niceness: int = 0) -> Part:
-    command = f'nice -n {niceness} "$QUALIFY_PYTHON" -m {arguments}'
+def _simulate(name: str, minutes: float, arguments: str, counted: str) -> Part:
+    command = f'"$QUALIFY_PYTHON" -m {arguments}'
     return Part(name, minutes, command, count_pattern=rf"^(\d+) {counted}, 0 ")
 
 
@@ -160,9 +161,13 @@ _NAMED_STAGES = (
             "kill-9", 6, "tests/integration/test_durability.py", variables="ETCDPY_SOAK_ROUNDS=60"
         ),
     ),
+    # In one stage, these starve each other until handshakes and installations time out.
     (
         _acceptance("kubernetes", *_KUBERNETES_TESTS),
         _acceptance("patroni", *_PATRONI_TESTS),
+        _soak("deployments", _ACCEPTANCE_MINUTES, "tests/deploy", *_WITHOUT_RELEASE, jobs=2),
+    ),
+    (
         _acceptance("published", *_PUBLISHED_TESTS),
         _acceptance("libraries", *_LIBRARY_TESTS),
         _acceptance(
@@ -178,15 +183,6 @@ _NAMED_STAGES = (
                 )
             ),
         ),
-        _soak("deployments", 14, "tests/deploy", *_WITHOUT_RELEASE, jobs=2),
-        # These tests mostly wait. This takes the CPU time that they leave.
-        _simulate(
-            "whole-members",
-            14,
-            "tests.simulation.whole --first $QUALIFY_SEED --enumerate --time 660",
-            r"seeds, \d+ cases",
-            niceness=19,
-        ),
     ),
     (
         _soak("console", 9, "tests/server/console", jobs=2, variables=_ONE_CASE),
@@ -195,6 +191,12 @@ _NAMED_STAGES = (
     ),
     (
         _simulate("fuzzer", 22, "tests.fuzz --seed $QUALIFY_SEED --time 1200", "inputs"),
+        _simulate(
+            "whole-members",
+            22,
+            "tests.simulation.whole --first $QUALIFY_SEED --enumerate --time 660",
+            r"seeds, \d+ cases",
+        ),
         _simulate(
             "lasting",
             22,
@@ -231,5 +233,5 @@ STAGES: tuple[tuple[Part, ...], ...] = (
         _sample("other", "tests", without=(*_SERVER_TESTS, *_TOOL_TESTS)),
     ),
     # Alone, because it compiles twice and runs the quick tests. Its tests share one build.
-    (_soak("release", 25, *_RELEASE_TESTS, variables="ETCDPY_DIST="),),
+    (_soak("release", 60, *_RELEASE_TESTS, variables="ETCDPY_DIST="),),
 )
