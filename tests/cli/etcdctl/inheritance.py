@@ -15,7 +15,13 @@ STARTERS = {
     "exec-watch": ("2", ["exec-watch", "--after-index=1", "--"], ["/k"]),
 }
 #: As under cron, with nohup, a lower limit and flock's descriptor.
-_CALLER = ("sh", "-c", 'trap "" HUP; ulimit -Ss 4000; exec env -i "$@" 9</dev/null', "sh")
+#: A test run in the background ignores SIGQUIT, which Go does not pass on to its children.
+_CALLER = (
+    "sh",
+    "-c",
+    'trap "" HUP; ulimit -Ss 4000; exec env -i --default-signal=QUIT "$@" 9</dev/null',
+    "sh",
+)
 
 
 def compare_with_a_shell(program, url, starter, folder, *variables):
