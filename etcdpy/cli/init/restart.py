@@ -21,6 +21,10 @@ READY_TIMEOUT_S: Final = 120.0
 RESPONSE_TIMEOUT_S: Final = 15.0
 _WAY_BACK: Final = BEFORE / "command"
 _RESTARTS: Final = (Action.RESTART, Action.RESTART_IF_PERMITTED)
+_UNIT_INSTALLED: Final = (
+    "The member was not restarted, but the unit is installed, and a crash or a reboot would use it."
+    " To prevent that, undo the edit and run install without --restart"
+)
 
 
 def converge(change: Installation, flags: Mapping[str, Any]) -> str:
@@ -54,7 +58,7 @@ def converge(change: Installation, flags: Mapping[str, Any]) -> str:
                 _keep_way_back(change.folder, flags, is_switch=is_switch)
         change.write(has_other_work=is_switch or action in _RESTARTS)
         if action in _RESTARTS:  # systemd has only now loaded an edited unit or drop-in
-            _check_restart(change, used, "The unit is installed, but the member was not restarted")
+            _check_restart(change, used, _UNIT_INSTALLED)
         if is_switch:
             builds.switch(build)
             print(printable(f"Switched {builds.LINK} to {build}."))
@@ -79,8 +83,8 @@ def _check_restart(change: Installation, used: Mapping[str, str], outcome: str) 
         if len(places) > 1 and change.state["ActiveState"] == "active":
             raise FatalError(
                 f"{name} would change, and a copy of a running member's data lacks its latest"
-                f" writes. {outcome}. Stop the member, move the data, run this command"
-                " again, and start the member"
+                " writes. Stop the member, move the data, run this command again, and start the"
+                f" member. {outcome}"
             )
 
 

@@ -259,9 +259,18 @@ def test_a_member_does_not_restart_empty_because_of_a_new_unit(hosts):
     reload = "until grep -q etcdpy/own $0.state; do sleep 0.1; done"  # the real one waits too
     append(host.root / "systemctl", f'[ "$1" != daemon-reload ] || {reload}')
     script = f"/opt/etcdpy/bin/etcdpy install prod/{host.name} --restart --allow-downtime"
-    assert "was not restarted" in host.shell(script, 1)
+    host.etcdctl("put key kept")
+    refusal = host.shell(script, 1)
+    assert "was not restarted" in refusal
+    assert "undo the edit and run install without --restart" in refusal
     assert "the member starts empty" in host.refuses("--allow-downtime")
     assert host.starts == 1
+
+    host.shell(f"sed -i s,etcdpy/own,etcdpy/data, prod/{host.name}/etcdpy.service")
+    host.shell(f"sed -i s,etcdpy/own,etcdpy/data, {host.root}/systemctl")
+    host.shell(f"/opt/etcdpy/bin/etcdpy install prod/{host.name}")
+    assert "Restarted: the member serves" in host.shell(script)
+    assert "kept" in host.etcdctl("get key")
 
 
 def test_a_full_cluster_gets_a_larger_quota_without_losing_its_protection(hosts):
