@@ -2,6 +2,7 @@
 
 import os
 import re
+import signal
 from pathlib import Path
 
 from tests.cli.etcdctl.running import ETCDS, Running
@@ -53,9 +54,14 @@ def _describe_child(running):
     process = Path("/proc", re.search(r"(\d+) \(cat\) ", running.out)[1])
     wait_until(lambda: not (process / "fd/3").exists(), DEADLINE_S, "cat has closed its file")
     variables = (process / "environ").read_bytes().split(b"\0")
+    status = (process / "status").read_text()
+    # Omit glibc's two reserved signals: `make` leaves them ignored, and a thread resets one.
+    usable = sum(1 << (number - 1) for number in signal.valid_signals())
+    masks = re.findall(r"(SigBlk|SigIgn):(.*)", status)
     return {
         *(one for one in variables if not one.startswith(b"ETCD_")),
-        *re.findall(r"(?:SigBlk|SigIgn|Umask):.*", (process / "status").read_text()),
+        *(f"{name}: {int(mask, 16) & usable:x}" for name, mask in masks),
+        *re.findall(r"Umask:.*", status),
         *(process / "limits").read_text().splitlines(),
         *(f"descriptor {name}" for name in os.listdir(process / "fd")),
     }
