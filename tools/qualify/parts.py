@@ -190,7 +190,6 @@ _NAMED_STAGES = (
         _simulate("undo", 9, "tests.integration.undo --first $QUALIFY_SEED --time 240", "seeds"),
     ),
     (
-        _simulate("fuzzer", 22, "tests.fuzz --seed $QUALIFY_SEED --time 1200", "inputs"),
         _simulate(
             "whole-members",
             22,
@@ -232,6 +231,9 @@ STAGES: tuple[tuple[Part, ...], ...] = (
         # Everything else, so that a new folder is never left out.
         _sample("other", "tests", without=(*_SERVER_TESTS, *_TOOL_TESTS)),
     ),
-    # Alone, because it compiles twice and runs the quick tests. Its tests share one build.
-    (_soak("release", 60, *_RELEASE_TESTS, variables="ETCDPY_DIST="),),
+    # The release's tests share one build. The fuzzer takes the core that much of it leaves idle.
+    (
+        _soak("release", 60, *_RELEASE_TESTS, variables="ETCDPY_DIST="),
+        _simulate("fuzzer", 22, "tests.fuzz --seed $QUALIFY_SEED --time 1200", "inputs"),
+    ),
 )
