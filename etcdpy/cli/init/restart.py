@@ -40,8 +40,10 @@ def converge(change: Installation, flags: Mapping[str, Any]) -> str:
     )
     action, is_switch = decide(facts), builds.find_linked() != build
     paths = [*change.list_changes(), *[builds.LINK] * is_switch]
-    used = service.parse_unit_settings(state) | change.old | running.read_environment(state)
-    permission = Permission(used, change.read_login())
+    installed = service.parse_unit_settings(state) | change.old
+    # Not merged: a variable that was installed after the process started is not in use.
+    used = running.read_environment(state) or installed
+    permission = Permission(installed | used, change.read_login())
     if action in _RESTARTS:
         _check_restart(change, used, "Nothing was changed")
     is_working = facts.was_ready and (not _WAY_BACK.exists() or _is_proven(change, permission))
@@ -58,7 +60,11 @@ def converge(change: Installation, flags: Mapping[str, Any]) -> str:
                 _keep_way_back(change.folder, flags, is_switch=is_switch)
         change.write(has_other_work=is_switch or action in _RESTARTS)
         if action in _RESTARTS:  # systemd has only now loaded an edited unit or drop-in
-            _check_restart(change, used, _UNIT_INSTALLED)
+            try:
+                _check_restart(change, used, _UNIT_INSTALLED)
+            except FatalError:  # once the data has moved, the way back would start the member empty
+                shutil.rmtree(BEFORE, ignore_errors=True)
+                raise
         if is_switch:
             builds.switch(build)
             print(printable(f"Switched {builds.LINK} to {build}."))
@@ -79,7 +85,7 @@ def _check_restart(change: Installation, used: Mapping[str, str], outcome: str) 
     for step in install_checks.list_unfinished(change.folder, used, new):
         raise FatalError(f"{step} {outcome}")
     for name in ("ETCD_DATA_DIR", "ETCD_WAL_DIR"):
-        places = {Path(one.get(name, "")).resolve() for one in (used, new)}
+        places = {Path(one[name]).resolve() if one.get(name) else None for one in (used, new)}
         if len(places) > 1 and change.state["ActiveState"] == "active":
             raise FatalError(
                 f"{name} would change, and a copy of a running member's data lacks its latest"

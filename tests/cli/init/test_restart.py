@@ -240,6 +240,24 @@ def test_a_member_never_restarts_with_a_copy_that_lacks_its_latest_writes(hosts)
     assert host.etcdctl("get late") == "value"
 
 
+def test_a_wal_directory_that_is_installed_but_not_yet_used_counts_as_new(hosts):
+    (host,) = start(hosts[0])
+    wal = "/var/lib/etcdpy/wal"
+    host.shell(f"cp -a /var/lib/etcdpy/data/member/log {wal}")
+    host.etcdctl("put late value")
+    host.shell(f"echo ETCD_WAL_DIR={wal} >>/etc/etcdpy.env")
+    assert "Stop the member" in host.refuses("--allow-downtime")
+    script = f"cd {wal}; /opt/etcdpy/bin/etcdpy install $OLDPWD/prod/{host.name} --restart"
+    assert "Stop the member" in host.shell(f"{script} --allow-downtime", 1)
+
+    host.await_state("inactive", "stop")
+    host.shell(f"rm -r {wal}; mv /var/lib/etcdpy/data/member/log {wal}")
+    host.await_state("active", "start")
+    change("ETCD_SNAPSHOT_COUNT=5000")
+    assert host.converge("--allow-downtime").startswith(SERVES)
+    assert host.etcdctl("get late") == "value"
+
+
 def test_a_member_whose_unit_names_its_data_directory_can_be_upgraded(hosts):
     host = hosts[0]
     init("prod", host.name)
@@ -253,12 +271,17 @@ def test_a_member_whose_unit_names_its_data_directory_can_be_upgraded(hosts):
     assert "No file has changed" in host.run(*command)[1]
 
 
-def test_a_member_does_not_restart_empty_because_of_a_new_unit(hosts):
-    (host,) = start(hosts[0])
+def edit_the_units_data_directory(host):
+    """Return the command that would restart the member with it."""
     host.shell(f"sed -i s,etcdpy/data,etcdpy/own, prod/{host.name}/etcdpy.service")
     reload = "until grep -q etcdpy/own $0.state; do sleep 0.1; done"  # the real one waits too
     append(host.root / "systemctl", f'[ "$1" != daemon-reload ] || {reload}')
-    script = f"/opt/etcdpy/bin/etcdpy install prod/{host.name} --restart --allow-downtime"
+    return f"/opt/etcdpy/bin/etcdpy install prod/{host.name} --restart --allow-downtime"
+
+
+def test_a_member_does_not_restart_empty_because_of_a_new_unit(hosts):
+    (host,) = start(hosts[0])
+    script = edit_the_units_data_directory(host)
     host.etcdctl("put key kept")
     refusal = host.shell(script, 1)
     assert "was not restarted" in refusal
@@ -271,6 +294,25 @@ def test_a_member_does_not_restart_empty_because_of_a_new_unit(hosts):
     host.shell(f"/opt/etcdpy/bin/etcdpy install prod/{host.name}")
     assert "Restarted: the member serves" in host.shell(script)
     assert "kept" in host.etcdctl("get key")
+
+
+def test_no_way_back_leads_to_the_unit_from_before_the_data_was_moved(hosts):
+    (host,) = start(hosts[0])
+    host.etcdctl("put key kept")
+    script = edit_the_units_data_directory(host)
+    assert "was not restarted" in host.shell(script, 1)
+    host.await_state("inactive", "stop")
+    host.shell("cd /var/lib/etcdpy; mv data own")
+    assert "stays stopped" in host.shell(script)
+    host.await_state("active", "start")
+
+    host.shell("echo ETCD_KEY_FILE=/etc/etcdpy/ca.pem >>/etc/etcdpy.env")
+    error = host.shell(script, 1)
+    assert "First check your edits of ETCD_KEY_FILE" in error
+    assert "To go back" not in error
+    host.shell("sed -i '$d' /etc/etcdpy.env")
+    assert host.shell(script) == SERVES
+    assert host.etcdctl("get key") == "kept"
 
 
 def test_a_full_cluster_gets_a_larger_quota_without_losing_its_protection(hosts):
