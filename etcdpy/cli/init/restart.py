@@ -40,10 +40,11 @@ def converge(change: Installation, flags: Mapping[str, Any]) -> str:
     )
     action, is_switch = decide(facts), builds.find_linked() != build
     paths = [*change.list_changes(), *[builds.LINK] * is_switch]
-    installed = service.parse_unit_settings(state) | change.old
-    # Not merged: a variable that was installed after the process started is not in use.
-    used = running.read_environment(state) or installed
-    permission = Permission(installed | used, change.read_login())
+    environment = running.read_environment(state)
+    known = service.parse_unit_settings(state) | change.old | environment
+    # A serving member does not use a variable that was installed after its start.
+    used = environment if facts.was_ready else known
+    permission = Permission(known, change.read_login())
     if action in _RESTARTS:
         _check_restart(change, used, "Nothing was changed")
     is_working = facts.was_ready and (not _WAY_BACK.exists() or _is_proven(change, permission))
@@ -70,6 +71,7 @@ def converge(change: Installation, flags: Mapping[str, Any]) -> str:
             print(printable(f"Switched {builds.LINK} to {build}."))
         change.start_if_new()
         if action is Action.STAY_STOPPED:
+            shutil.rmtree(BEFORE, ignore_errors=True)  # the data may have moved
             return f"{outcome}: the member stays stopped until you run systemctl start etcdpy."
         if action in _RESTARTS:
             _confirm(state, permission)

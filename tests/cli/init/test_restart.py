@@ -296,16 +296,8 @@ def test_a_member_does_not_restart_empty_because_of_a_new_unit(hosts):
     assert "kept" in host.etcdctl("get key")
 
 
-def test_no_way_back_leads_to_the_unit_from_before_the_data_was_moved(hosts):
-    (host,) = start(hosts[0])
-    host.etcdctl("put key kept")
-    script = edit_the_units_data_directory(host)
-    assert "was not restarted" in host.shell(script, 1)
-    host.await_state("inactive", "stop")
-    host.shell("cd /var/lib/etcdpy; mv data own")
-    assert "stays stopped" in host.shell(script)
-    host.await_state("active", "start")
-
+def assert_no_way_back(host, script):
+    """After a move of the data, a failed restart must not offer the settings from before it."""
     host.shell("echo ETCD_KEY_FILE=/etc/etcdpy/ca.pem >>/etc/etcdpy.env")
     error = host.shell(script, 1)
     assert "First check your edits of ETCD_KEY_FILE" in error
@@ -313,6 +305,35 @@ def test_no_way_back_leads_to_the_unit_from_before_the_data_was_moved(hosts):
     host.shell("sed -i '$d' /etc/etcdpy.env")
     assert host.shell(script) == SERVES
     assert host.etcdctl("get key") == "kept"
+
+
+def test_no_way_back_leads_to_the_unit_from_before_the_data_was_moved(hosts):
+    (host,) = start(hosts[0])
+    host.etcdctl("put key kept")
+    script = edit_the_units_data_directory(host)
+    assert "was not restarted" in host.shell(script, 1)
+    host.await_state("inactive", "stop")
+    host.shell("cd /var/lib/etcdpy; mv data own")
+    host.await_state("active", "start")
+    assert_no_way_back(host, script)
+
+
+def test_a_crashing_member_does_not_lose_sight_of_its_own_data_directory(hosts):
+    own = "ETCD_DATA_DIR=/var/lib/etcdpy/own"
+    (host,) = start(hosts[0], settings=own)
+    host.etcdctl("put key kept")
+    change("ETCD_KEY_FILE=/etc/etcdpy/ca.pem")
+    script = f"/opt/etcdpy/bin/etcdpy install prod/{host.name} --restart --allow-downtime"
+    assert "To go back" in host.shell(script, 1)
+    host.shell("sed -i '/^ETCD_KEY_FILE/d; /^ETCD_DATA_DIR/d' prod/cluster.env")
+    init("prod")
+    assert "the member starts empty. Nothing was changed" in host.shell(script, 1)
+
+    host.await_state("inactive", "stop")
+    host.shell("cd /var/lib/etcdpy; mv own data")
+    assert "stays stopped" in host.shell(script)
+    host.await_state("active", "start")
+    assert_no_way_back(host, script)
 
 
 def test_a_full_cluster_gets_a_larger_quota_without_losing_its_protection(hosts):
