@@ -96,7 +96,7 @@ _PUBLISHED_TESTS = ("tests/acceptance/test_published.py", "tests/acceptance/test
 #: Without the first directory on the PATH, `build/reference`, the tests find Debian 12's etcd.
 _WITH_ETCD_3_4 = Part(
     "etcd-3.4",
-    5,
+    8,
     f'PATH=${{PATH#*:}} make test TIER=all REFERENCE=none ARGS="{_REPORT}'
     " -m '(live or needs) and not etcd_3_4'\"",
     skips={
@@ -108,9 +108,9 @@ _WITH_ETCD_3_4 = Part(
 )
 _NAMED_STAGES = (
     (
-        Part("check", 7, "make check", count_pattern=r"no issues found in (\d+) source files"),
-        _simulate("simulator", 7, "tests.simulation --first $QUALIFY_SEED --seeds 100", "seeds"),
-        _simulate("mutants", 7, "tests.simulation.mutants", "mutants"),
+        Part("check", 12, "make check", count_pattern=r"no issues found in (\d+) source files"),
+        _simulate("simulator", 12, "tests.simulation --first $QUALIFY_SEED --seeds 100", "seeds"),
+        _simulate("mutants", 12, "tests.simulation.mutants", "mutants"),
     ),
     (
         _soak("archives", 12, "tests/integration/test_archives.py"),
@@ -131,10 +131,10 @@ _NAMED_STAGES = (
     (Part("compatible", 10, "make compatible", count_pattern=r"^The tests of \w+: (\d+) passed"),),
     # All tiers run once in each build, and once on the oldest and the newest Python.
     (_suite("pure-oldest", 50, OLDEST, "TIER=all"),),
-    (_suite("pure-3.12", 4, "3.12"),),
-    (_suite("pure-3.13", 4, "3.13"),),
-    (_suite("pure-newest", 4, NEWEST),),
-    (_suite("compiled-oldest", 8, OLDEST, "COMPILED=1"),),
+    (_suite("pure-3.12", 8, "3.12"),),
+    (_suite("pure-3.13", 8, "3.13"),),
+    (_suite("pure-newest", 8, NEWEST),),
+    (_suite("compiled-oldest", 15, OLDEST, "COMPILED=1"),),
     (_suite("compiled-newest", 45, NEWEST, "COMPILED=1 TIER=all"),),
     (_WITH_ETCD_3_4,),
     (
@@ -151,14 +151,14 @@ _NAMED_STAGES = (
     (
         _soak(
             "disaster",
-            6,
+            7,
             "tests/integration/disaster/test_restores.py",
             variables="ETCDPY_SOAK_S=120",  # one round, because S3 outages add minutes to each
         ),
-        _soak("backup-faults", 6, "tests/integration/disaster/test_target_faults.py"),
-        _soak("client-faults", 6, "tests/integration/test_python_clients.py"),
+        _soak("backup-faults", 7, "tests/integration/disaster/test_target_faults.py"),
+        _soak("client-faults", 7, "tests/integration/test_python_clients.py"),
         _soak(
-            "kill-9", 6, "tests/integration/test_durability.py", variables="ETCDPY_SOAK_ROUNDS=60"
+            "kill-9", 7, "tests/integration/test_durability.py", variables="ETCDPY_SOAK_ROUNDS=60"
         ),
     ),
     # In one stage, these starve each other until handshakes and installations time out.
@@ -192,13 +192,13 @@ _NAMED_STAGES = (
     (
         _simulate(
             "whole-members",
-            22,
+            15,
             "tests.simulation.whole --first $QUALIFY_SEED --enumerate --time 660",
             r"seeds, \d+ cases",
         ),
         _simulate(
             "lasting",
-            22,
+            15,
             "tests.simulation.whole --first $QUALIFY_SEED --lasting --seeds 12",
             r"seeds, \d+ cases",
         ),
@@ -219,7 +219,7 @@ def _sample(name: str, *paths: str, without: tuple[str, ...] = (), jobs: int = 2
     named = [word for stage in _NAMED_STAGES for part in stage for word in part.selection]
     ignored = [f"--ignore={path}" for path in (*named, *without) if path.startswith(paths)]
     variables = f"ETCDPY_SOAK_EXAMPLES=1 {_ONE_CASE}"
-    return _soak(f"soak-{name}", 28, *paths, *ignored, jobs=jobs, variables=variables)
+    return _soak(f"soak-{name}", 30, *paths, *ignored, jobs=jobs, variables=variables)
 
 
 #: The parts of one stage run at the same time. Quick stages come first, to report failures early.
@@ -233,7 +233,7 @@ STAGES: tuple[tuple[Part, ...], ...] = (
     ),
     # The release's tests share one build. The fuzzer takes the core that much of it leaves idle.
     (
-        _soak("release", 60, *_RELEASE_TESTS, variables="ETCDPY_DIST="),
+        _soak("release", 50, *_RELEASE_TESTS, variables="ETCDPY_DIST="),
         _simulate("fuzzer", 22, "tests.fuzz --seed $QUALIFY_SEED --time 1200", "inputs"),
     ),
 )
