@@ -10,7 +10,7 @@ OLDEST, NEWEST = "3.11", "3.14"
 TOTAL_MINUTES_MAX = 360
 #: How long a campaign starts new rounds. The rest of its budget is for the last round.
 CAMPAIGN_S = 240
-_ACCEPTANCE_MINUTES = 30
+_ACCEPTANCE_MINUTES = 28
 
 #: The skip messages that every part may have, and why. Any other skip fails its part.
 SKIPS = {
@@ -219,7 +219,7 @@ def _sample(name: str, *paths: str, without: tuple[str, ...] = (), jobs: int = 2
     named = [word for stage in _NAMED_STAGES for part in stage for word in part.selection]
     ignored = [f"--ignore={path}" for path in (*named, *without) if path.startswith(paths)]
     variables = f"ETCDPY_SOAK_EXAMPLES=1 {_ONE_CASE}"
-    return _soak(f"soak-{name}", 30, *paths, *ignored, jobs=jobs, variables=variables)
+    return _soak(f"soak-{name}", 28, *paths, *ignored, jobs=jobs, variables=variables)
 
 
 #: The parts of one stage run at the same time. Quick stages come first, to report failures early.
