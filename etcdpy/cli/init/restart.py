@@ -59,6 +59,8 @@ def converge(change: Installation, flags: Mapping[str, Any]) -> str:
             _confirm(state, permission)
             if paths and is_working:
                 _keep_way_back(change.folder, flags, is_switch=is_switch)
+        if action is Action.STAY_STOPPED and paths:  # the data may have moved
+            shutil.rmtree(BEFORE, ignore_errors=True)
         change.write(has_other_work=is_switch or action in _RESTARTS)
         if action in _RESTARTS:  # systemd has only now loaded an edited unit or drop-in
             try:
@@ -71,7 +73,6 @@ def converge(change: Installation, flags: Mapping[str, Any]) -> str:
             print(printable(f"Switched {builds.LINK} to {build}."))
         change.start_if_new()
         if action is Action.STAY_STOPPED:
-            shutil.rmtree(BEFORE, ignore_errors=True)  # the data may have moved
             return f"{outcome}: the member stays stopped until you run systemctl start etcdpy."
         if action in _RESTARTS:
             _confirm(state, permission)
@@ -88,9 +89,9 @@ def _check_restart(change: Installation, used: Mapping[str, str], outcome: str) 
         raise FatalError(f"{step} {outcome}")
     for name in ("ETCD_DATA_DIR", "ETCD_WAL_DIR"):
         places = {Path(one[name]).resolve() if one.get(name) else None for one in (used, new)}
-        if len(places) > 1 and change.state["ActiveState"] == "active":
+        if len(places) > 1:
             raise FatalError(
-                f"{name} would change, and a copy of a running member's data lacks its latest"
+                f"{name} would change, and a copy of the member's data may lack its latest"
                 " writes. Stop the member, move the data, run this command again, and start the"
                 f" member. {outcome}"
             )

@@ -336,6 +336,53 @@ def test_a_crashing_member_does_not_lose_sight_of_its_own_data_directory(hosts):
     assert_no_way_back(host, script)
 
 
+def test_a_crashing_member_does_not_return_to_an_old_copy_of_its_data(hosts):
+    (host,) = start(hosts[0], settings="ETCD_DATA_DIR=/var/lib/etcdpy/own")
+    host.shell("cd /var/lib/etcdpy; cp -a own data")
+    host.etcdctl("put late value")
+    change("ETCD_KEY_FILE=/etc/etcdpy/ca.pem")
+    script = f"/opt/etcdpy/bin/etcdpy install prod/{host.name} --restart --allow-downtime"
+    way_back = host.shell(script, 1).partition("on this machine: ")[2]
+    host.shell("sed -i '/^ETCD_KEY_FILE/d; /^ETCD_DATA_DIR/d' prod/cluster.env")
+    init("prod")
+    assert "ETCD_DATA_DIR would change" in host.shell(script, 1)
+
+    assert host.shell(way_back) == SERVES
+    assert host.etcdctl("get late") == "value"
+
+
+def test_a_run_that_changes_nothing_keeps_the_way_back_of_a_stopped_member(hosts):
+    (host,) = start(hosts[0])
+    host.etcdctl("put key kept")
+    change("ETCD_KEY_FILE=/etc/etcdpy/ca.pem")
+    script = f"/opt/etcdpy/bin/etcdpy install prod/{host.name} --restart --allow-downtime"
+    way_back = host.shell(script, 1).partition("on this machine: ")[2]
+    host.await_state("inactive", "stop")
+    assert host.shell(script).startswith("Nothing to do:")
+
+    assert "stays stopped" in host.shell(way_back)
+    host.await_state("active", "start")
+    assert host.etcdctl("get key") == "kept"
+
+
+def test_an_interrupted_move_of_the_data_leaves_no_way_back(hosts):
+    (host,) = start(hosts[0])
+    change("ETCD_KEY_FILE=/etc/etcdpy/ca.pem")
+    script = f"/opt/etcdpy/bin/etcdpy install prod/{host.name} --restart --allow-downtime"
+    assert "To go back" in host.shell(script, 1)
+    host.await_state("inactive", "stop")
+    host.shell("sed -i /^ETCD_KEY_FILE/d prod/cluster.env; cd /var/lib/etcdpy; cp -a data own")
+    change("ETCD_DATA_DIR=/var/lib/etcdpy/own")
+    interrupt = "! rm once 2>/dev/null || kill -INT $PPID"
+    append(host.root / "systemctl", f'[ "$1" != daemon-reload ] || {interrupt}')
+    Path("once").touch()
+    assert host.run("sh", "-c", script)[0] != 0
+
+    host.await_state("active", "start")
+    host.etcdctl("put key kept")
+    assert_no_way_back(host, script)
+
+
 def test_a_full_cluster_gets_a_larger_quota_without_losing_its_protection(hosts):
     first, second, third = start(*hosts, settings="ETCD_QUOTA_BACKEND_BYTES=50000")
     first.etcdctl(f"put big {'x' * 45_000} || true")
