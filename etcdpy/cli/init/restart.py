@@ -92,8 +92,8 @@ def _check_restart(change: Installation, used: Mapping[str, str], outcome: str) 
         if len(places) > 1:
             raise FatalError(
                 f"{name} would change, and a copy of the member's data may lack its latest"
-                " writes. Stop the member, move the data, run this command again, and start the"
-                f" member. {outcome}"
+                " writes. Stop the member, move the data unless it is already in the new place,"
+                f" run this command again, and start the member. {outcome}"
             )
 
 
