@@ -82,6 +82,7 @@ class Shell:
     def __init__(self, directory: Path, environment: dict[str, str]) -> None:
         directory.mkdir()
         self.has_background = False
+        self._early = b""  # what a background command has printed before its turn
         self._process = subprocess.Popen(
             ["bash"],
             cwd=directory,
@@ -103,13 +104,17 @@ class Shell:
         """Run a command and wait until it has ended and all of its output is there."""
         hosts = {"".join(groups) for groups in _HOSTS.findall(command)} - {"localhost"}
         assert all(host.startswith("127.") for host in hosts), f"not on loopback: {command}"
-        self.has_background |= bool(_BACKGROUND.search(command))
+        is_background = bool(_BACKGROUND.search(command))
+        self.has_background |= is_background
         assert self._process.stdin is not None
         assert self._process.stdout is not None
         self._process.stdin.write(f"{{ {command}}} </dev/null\nprintf '\\036%s' $?\n".encode())
         self._process.stdin.flush()
-        deadline_s, data = time.monotonic() + DEADLINE_S, b""
+        deadline_s, data, self._early = time.monotonic() + DEADLINE_S, self._early, b""
         while not (end := _END.search(data)) or not self._is_same(_END.sub(b"", data), output):
+            if end and is_background and not output:
+                data, self._early = end[0], _END.sub(b"", data)
+                break
             left_s = 0 if end and not self.has_background else deadline_s - time.monotonic()
             if not select.select([self._process.stdout], [], [], max(0, left_s))[0]:
                 break
@@ -156,6 +161,15 @@ def test_a_document_shows_what_a_new_member_prints(path: Path, tmp_path: Path) -
                     wait_until(partial(_is_open, int(port)), DEADLINE_S, "the gateway")
                 if _WATCHES.search(command) and _BACKGROUND.search(command):
                     wait_until(lambda: _is_watched(member), DEADLINE_S, "the watch")
+
+
+def test_a_background_command_may_print_before_the_shell_continues(tmp_path: Path) -> None:
+    with Shell(tmp_path / "shell", dict(os.environ)) as shell:
+        shell.check("echo early; true &\n", "")
+        shell.check("echo late\n", "early\nlate\n")
+        shell.check("kill -0 $$\n", "")
+        with pytest.raises(AssertionError):
+            shell.check("echo unexpected\n", "")
 
 
 @pytest.mark.parametrize("address", ["http://example.com", "127.0.0.1:2379,10.0.1.10:2379"])
