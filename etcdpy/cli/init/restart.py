@@ -92,8 +92,9 @@ def _check_restart(change: Installation, used: Mapping[str, str], outcome: str) 
         if len(places) > 1:
             raise FatalError(
                 f"{name} would change, and a copy of the member's data may lack its latest"
-                " writes. Stop the member, move the data unless it is already in the new place,"
-                f" run this command again, and start the member. {outcome}"
+                " writes. Stop the member, move its data there in place of any copy, run this"
+                " command again, and start the member. If you are only correcting a mistyped"
+                f" directory, skip the move. {outcome}"
             )
 
 
