@@ -11,6 +11,7 @@ opaque bytes. It stores the log through `interfaces.Storage`, passes committed e
     pump        batch -> ordered actions                             orders the I/O
     core        inputs -> Ready; role x message -> handler           decides what to do
     election    replication    reads    membership    proposals      parts of the protocol
+    resending   repeats the proposals that a leader change has lost  applies them exactly once
     log_conflicts  compares the log with the leader's                quarantines the member
     state       all fields, grouped by lifetime, with invariants
     log    terms    progress    quorum                               index and quorum arithmetic
@@ -54,7 +55,8 @@ with its log. If they conflict, it is quarantined and ignores all further input.
 PROPOSE              The leader appends the entries if the message has its term and is not a
                      duplicate. Other roles drop it, so Raft never appends a proposal twice. (A
                      member queues its own proposals while there is no leader, and then forwards
-                     them in one PROPOSE per batch.)
+                     them in batches.) A leader that steps down passes the proposals in its queue
+                     on to its successor, unless their sender has confined them to this term.
 APPEND               A follower appends the entries if the preceding entry matches, advances its
                      commit index and responds with the last matching index. Otherwise it responds
                      with a conflict hint that skips a term at a time. A candidate in the same

@@ -10,7 +10,15 @@ and `take_committed`, applies the entries, and calls `applied_to`.
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 
-from etcdpy.consensus import election, membership, proposals, reads, replication, retention
+from etcdpy.consensus import (
+    election,
+    membership,
+    proposals,
+    reads,
+    replication,
+    resending,
+    retention,
+)
 from etcdpy.consensus.codec import decode_conf_change, encode_conf_change
 from etcdpy.consensus.inbox import Batch
 from etcdpy.consensus.interfaces import RandomSource, Storage
@@ -267,10 +275,11 @@ class Raft:
             return True
         # Each guard saves a call after nearly every batch.
         log = state.log
+        has_proposals = state.queued or state.queued_changes or state.unsettled
         return bool(
             (log.applying < log.commit and log.has_committed)
             or (state.reads_waiting and reads.is_flush_due(state))
-            or ((state.queued or state.queued_changes) and proposals.is_flush_due(state))
+            or (has_proposals and proposals.is_flush_due(state))
             or (state.role is not LEADER and len(state.voters) == 1 and election.is_alone(state))
         )
 
@@ -282,7 +291,7 @@ class Raft:
         state = self.state
         if state.role is not LEADER and len(state.voters) == 1 and election.is_alone(state):
             election.campaign(state)
-        if state.queued or state.queued_changes:
+        if state.queued or state.queued_changes or state.unsettled:
             proposals.flush(state)
         if state.reads_waiting and reads.flush(state):
             replication.send_heartbeats(state)
@@ -330,6 +339,8 @@ class Raft:
         if entries:
             entries = membership.applicable_prefix(state, entries)
             proposals.reduce_uncommitted_size(state, entries)
+        if entries and state.unsettled:
+            resending.settle(state, entries)
         return entries
 
     def applied_to(

@@ -145,8 +145,8 @@ class Driver:
         """
         state, inbox = self._core.state, self._inbox
         count_max, bytes_max = self._internal_limits if is_internal else self._client_limits
-        count = len(inbox.proposals) + len(state.queued)
-        size_bytes = inbox.proposals_bytes + state.queued_bytes + len(data)
+        count = len(inbox.proposals) + len(state.queued) + len(state.unsettled)
+        size_bytes = inbox.proposals_bytes + state.queued_bytes + state.unsettled_bytes + len(data)
         # The core has the same limits. It drops a proposal accepted here only if proposals that
         # peers forward in the same batch use up the space.
         if count >= count_max or size_bytes > bytes_max or self._is_stopped:

@@ -166,6 +166,16 @@ class Applier(Protocol):
         """
 
 
+class ResendPolicy(NamedTuple):
+    """Which proposals are sent again after a leader change has lost them; see `resending`."""
+
+    id_bytes: int  # the data of a proposal begins with a unique ID of this size
+    # Given an ID: whether it is a client's write that this member has proposed and still tracks.
+    is_resendable: Callable[[bytes], bool]
+    # Given an ID: whether that client is waiting for the result right now.
+    is_awaited: Callable[[bytes], bool]
+
+
 class Transport(Protocol):
     """Sends messages to peers, with no guarantee of delivery or order."""
 

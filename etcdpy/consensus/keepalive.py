@@ -45,8 +45,9 @@ class Keepalive:
             return []
         self._allowance_ticks -= 1
         if state.is_leader:
+            promise = state.promises_confinement
             return [
-                Message(MessageKind.HEARTBEAT, member_id, state.id, state.term)
+                Message(MessageKind.HEARTBEAT, member_id, state.id, state.term, is_rejected=promise)
                 for member_id in state.progress
                 if member_id != state.id
             ]

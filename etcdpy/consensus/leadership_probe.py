@@ -28,6 +28,7 @@ from etcdpy.base.errors import EtcdError
 from etcdpy.consensus.keepalive import Keepalive
 from etcdpy.consensus.messages import (
     APPEND,
+    FIRST_PROBE_NUMBER,
     HINT_LEADER_CONFIRMED,
     HINT_PROBE_RESPONSE,
     Message,
@@ -37,8 +38,6 @@ from etcdpy.consensus.pending_reads import READS_COUNT_MAX, Reader
 from etcdpy.consensus.quorum import majority
 from etcdpy.consensus.state import State
 
-#: The numbers of probes count up from here, and those of read rounds from 0.
-_FIRST_NUMBER: Final = 1 << 61
 _HEARTBEAT: Final = MessageKind.HEARTBEAT
 _HEARTBEAT_RESPONSE: Final = MessageKind.HEARTBEAT_RESPONSE
 
@@ -54,7 +53,7 @@ class LeadershipProbe:
         self._send = send
         self._ticks = 0
         self._term = 0  # of the waiters and the responses
-        self._number = _FIRST_NUMBER  # of the last probe
+        self._number = FIRST_PROBE_NUMBER  # of the last probe
         self._confirmed_number = 0  # of the last probe that a quorum has responded to
         self._is_probing = False  # a probe is scheduled, or lacks a quorum
         # The first probe that counts for each waiter, and the tick at which it times out.
@@ -99,7 +98,8 @@ class LeadershipProbe:
                 return False
             if message.term > state.observations.announced_leader[0]:
                 state.observations.announced_leader = (message.term, message.sender)
-        if message.context < _FIRST_NUMBER:  # `probe_number`, but this runs for every append
+        # This is `probe_number`. The field saves a call for every append.
+        if message.context < FIRST_PROBE_NUMBER:
             return False
         # A member that has begun to campaign must not fall back in line because of a probe.
         if kind is _HEARTBEAT and message.term >= state.persisted_hard_state.term:

@@ -137,10 +137,11 @@ class MessageKind(IntEnum):
 
     Each comment lists the fields and accessors of Message that the kind uses. Other fields are 0.
     Older releases send 0 for `fingerprint` and ignore it, as they do with the index and term in a
-    heartbeat.
+    heartbeat. A leader's APPEND, HEARTBEAT and SNAPSHOT also have `promises_confinement`.
     """
 
-    PROPOSE = 1  # entries (term and index 0), forward_id; forwarded to the leader of `term`
+    # entries (term and index 0), forward_id, is_confined; forwarded to the leader of `term`
+    PROPOSE = 1
     APPEND = 2  # index, log_term, fingerprint: the entry before `entries`; commit; is_commit_only
     # index: the last match; if is_rejected: the rejected index, possible_match and its log_term
     APPEND_RESPONSE = 3
@@ -171,9 +172,13 @@ REMOVED: Final = MessageKind.REMOVED
 
 # The flags that a sender puts into `Message.hint`. The accessors of Message describe them.
 HINT_COMMIT_ONLY: Final = 1
+HINT_CONFINED: Final = 1
 HINT_TRANSFER: Final = 1
 HINT_LEADER_CONFIRMED: Final = 1
 HINT_PROBE_RESPONSE: Final = 1
+
+#: The numbers of leadership probes count up from here, and those of read rounds from 0.
+FIRST_PROBE_NUMBER: Final = 1 << 61
 
 
 class Message(NamedTuple):
@@ -216,6 +221,17 @@ class Message(NamedTuple):
     def forward_id(self) -> int:
         """The sender's ID for a batch of forwarded proposals, which reveals a duplicate."""
         return self.context
+
+    @property
+    def is_confined(self) -> bool:
+        """Whether the sender may resend these proposals, so that they must not be passed on."""
+        return self.hint == HINT_CONFINED
+
+    @property
+    def promises_confinement(self) -> bool:
+        """Whether the leader that sends this message never passes a confined proposal on."""
+        is_probe = self.kind is MessageKind.HEARTBEAT and self.context >= FIRST_PROBE_NUMBER
+        return self.is_rejected and not is_probe  # in a probe, the field is `is_disk_stalled`
 
     @property
     def is_transfer(self) -> bool:

@@ -4,9 +4,10 @@ A proposal that cannot be appended or forwarded yet waits in a queue.
 
 There are two guarantees. First, Raft appends a proposal at most once. A forwarded batch is
 addressed to the leader of one term, so other members drop it. It also has a unique ID, so the
-leader drops duplicates. Lost proposals are not retried, and the proposer times out. Second, a
-queued proposal is dropped once its proposer has timed out, so a member without a leader does not
-save up failed writes for the next one.
+leader drops duplicates. `resending` repeats a client's proposal once it is certain that a leader
+change has lost it. After any other loss, the proposer times out. Second, a queued proposal is
+dropped once its proposer has timed out, so a member without a leader does not save up failed writes
+for the next one.
 
 A write that has timed out may still take effect, and no time limits that: once it is forwarded or
 appended, nothing withdraws it. If both followers' disks stall, for example, the leader keeps its
@@ -18,8 +19,9 @@ Configuration changes take the same path, and `membership` decides when one may 
 from collections import OrderedDict, deque
 from collections.abc import Callable, Sequence
 
-from etcdpy.consensus import membership, replication
+from etcdpy.consensus import membership, replication, resending
 from etcdpy.consensus.messages import (
+    HINT_CONFINED,
     LEADER,
     NORMAL,
     PROPOSE,
@@ -34,18 +36,29 @@ from etcdpy.consensus.state import QueuedProposal, State
 FORWARDS_ACCEPTED_MAX = 1_024
 
 
-def propose(state: State, datas: Sequence[bytes]) -> None:
-    """Append each of `datas` to the log, or queue it until it can be appended or forwarded."""
-    if not state.queued and _may_append(state) and state.log_room.fits(datas):
-        replication.append_own(state, NORMAL, datas)
+def propose(state: State, datas: Sequence[bytes], *, is_confined: bool = False) -> None:
+    """Append each of `datas` to the log, or queue it until it can be appended or forwarded.
+
+    With `is_confined`, they are dropped if they are still queued when this leader steps down.
+    """
+    until_tick = state.ticks + state.config.queued_ticks_max
+    must_wait = state.queued or (state.unsettled and resending.is_holding(state))
+    if must_wait or not _may_append(state) or not state.log_room.fits(datas):
+        count_max = state.config.queued_count_max - len(state.unsettled)
+        for data in datas:
+            _enqueue(state, state.queued, count_max, QueuedProposal(data, until_tick, is_confined))
         return
-    for data in datas:
-        _enqueue(state, state.queued, state.config.queued_count_max, data)
+    # A sole voter has no successor, and a confined proposal is another member's.
+    if len(state.voters) > 1 and not is_confined:
+        for data in datas:
+            resending.remember(state, data, until_tick)
+    replication.append_own(state, NORMAL, datas)
 
 
 def propose_change(state: State, data: bytes) -> None:
     """Queue an encoded configuration change until it can be appended or forwarded."""
-    _enqueue(state, state.queued_changes, membership.QUEUED_CHANGES_MAX, data)
+    proposal = QueuedProposal(data, state.ticks + state.config.queued_ticks_max)
+    _enqueue(state, state.queued_changes, membership.QUEUED_CHANGES_MAX, proposal)
 
 
 def _may_append(state: State) -> bool:
@@ -64,6 +77,7 @@ def _may_append(state: State) -> bool:
 def tick(state: State) -> None:
     """Drop the proposals that have been queued for too long."""
     state.ticks += 1
+    resending.expire(state)
     for queue in (state.queued, state.queued_changes):
         while queue and queue[0].until_tick <= state.ticks:
             state.queued_bytes -= len(queue.popleft().data)
@@ -71,7 +85,8 @@ def tick(state: State) -> None:
 
 
 def withdraw(state: State, is_withdrawn: Callable[[bytes], bool]) -> None:
-    """Drop the queued proposals whose data matches."""
+    """Drop the queued proposals whose data matches, and never resend any that match."""
+    resending.withdraw(state, is_withdrawn)
     kept: deque[QueuedProposal] = deque()
     for proposal in state.queued:
         if is_withdrawn(proposal.data):
@@ -82,16 +97,23 @@ def withdraw(state: State, is_withdrawn: Callable[[bytes], bool]) -> None:
     state.queued = kept
 
 
-def _enqueue(state: State, queue: deque[QueuedProposal], count_max: int, data: bytes) -> None:
-    if len(queue) >= count_max or state.queued_bytes + len(data) > state.config.queued_bytes_max:
+def _enqueue(
+    state: State, queue: deque[QueuedProposal], count_max: int, proposal: QueuedProposal
+) -> None:
+    # The unsettled proposals count, so that the queue always has room to take them back.
+    size_bytes = state.queued_bytes + state.unsettled_bytes + len(proposal.data)
+    if len(queue) >= count_max or size_bytes > state.config.queued_bytes_max:
         state.counters.proposals_dropped += 1
         return
-    queue.append(QueuedProposal(data, state.ticks + state.config.queued_ticks_max))
-    state.queued_bytes += len(data)
+    queue.append(proposal)
+    state.queued_bytes += len(proposal.data)
 
 
 def is_flush_due(state: State) -> bool:
     """Return whether `flush` has any proposals to append or forward."""
+    if resending.is_holding(state):
+        can_send = _may_append(state) if state.is_leader else state.leader_id != 0
+        return can_send and resending.has_lost(state)
     if not state.queued and not state.queued_changes:
         return False
     if state.is_leader:
@@ -103,38 +125,62 @@ def flush(state: State) -> None:
     """Append the queued proposals or forward them to the leader. Called once per batch."""
     if not is_flush_due(state):
         return
-    if not state.is_leader:
-        if state.queued_changes:
-            _forward(state, EntryKind.CONF_CHANGE, state.queued_changes)
-        _forward(state, NORMAL, state.queued)
+    if state.unsettled and resending.has_lost(state):
+        resending.requeue_lost(state)
+    if state.is_leader:
+        _append_queued(state)
         return
+    while state.queued_changes:
+        changes = _dequeue(state, state.queued_changes, state.config.append_bytes_max)
+        entries = [Entry(0, 0, EntryKind.CONF_CHANGE, change.data) for change in changes]
+        _post_forward(state, entries, is_confined=False)
+    while state.queued:
+        _forward(state, _dequeue(state, state.queued, state.config.append_bytes_max))
+
+
+def _append_queued(state: State) -> None:
     if state.queued_changes and membership.may_propose(state):
-        membership.append_change(state, _dequeue(state, state.queued_changes, bytes_max=0)[0])
+        (change,) = _dequeue(state, state.queued_changes, bytes_max=0)
+        membership.append_change(state, change.data)
     while state.queued and _may_append(state):
-        datas = _dequeue(state, state.queued, state.log_room.limit(state.config.append_bytes_max))
-        replication.append_own(state, NORMAL, datas)
+        batch = _dequeue(state, state.queued, state.log_room.limit(state.config.append_bytes_max))
+        for proposal in batch:
+            resending.remember(state, proposal.data, proposal.until_tick)
+        replication.append_own(state, NORMAL, [proposal.data for proposal in batch])
 
 
-def _dequeue(state: State, queue: deque[QueuedProposal], bytes_max: int) -> list[bytes]:
+def _dequeue(state: State, queue: deque[QueuedProposal], bytes_max: int) -> list[QueuedProposal]:
     """Dequeue the proposals that fit in `bytes_max`, but at least one."""
-    taken = [queue.popleft().data]
-    size_bytes = len(taken[0])
+    batch = [queue.popleft()]
+    size_bytes = len(batch[0].data)
     while queue and size_bytes + len(queue[0].data) <= bytes_max:
-        taken.append(queue.popleft().data)
-        size_bytes += len(taken[-1])
+        batch.append(queue.popleft())
+        size_bytes += len(batch[-1].data)
     state.queued_bytes -= size_bytes
-    return taken
+    return batch
 
 
-def _forward(state: State, kind: EntryKind, queue: deque[QueuedProposal]) -> None:
-    while queue:
-        datas = _dequeue(state, queue, state.config.append_bytes_max)
-        state.post(
-            PROPOSE,
-            state.leader_id,
-            entries=[Entry(0, 0, kind, data) for data in datas],
-            context=state.new_request_id(),
-        )
+def _forward(state: State, batch: Sequence[QueuedProposal]) -> None:
+    """Forward proposals in order. A message has either only confined ones, or none.
+
+    A mark in the entry itself would make release 0.8 close the connection, and the leader's process
+    can be replaced by that release while a message is on its way.
+    """
+    entries: list[Entry] = []
+    are_confined = False
+    for data, until_tick, _ in batch:
+        is_confined = state.has_leader_promised and resending.remember(state, data, until_tick)
+        if entries and is_confined != are_confined:
+            _post_forward(state, entries, is_confined=are_confined)
+            entries = []
+        entries.append(Entry(0, 0, NORMAL, data))
+        are_confined = is_confined
+    _post_forward(state, entries, is_confined=are_confined)
+
+
+def _post_forward(state: State, entries: Sequence[Entry], *, is_confined: bool) -> None:
+    hint = HINT_CONFINED if is_confined else 0
+    state.post(PROPOSE, state.leader_id, entries=entries, hint=hint, context=state.new_request_id())
 
 
 def on_propose(state: State, message: Message) -> None:
@@ -155,7 +201,7 @@ def on_propose(state: State, message: Message) -> None:
         else:
             propose_change(state, entry.data)
     if datas:
-        propose(state, datas)
+        propose(state, datas, is_confined=message.is_confined)
 
 
 def reject_forward(state: State, message: Message) -> None:

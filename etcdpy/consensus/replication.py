@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from etcdpy.base.errors import FatalError
-from etcdpy.consensus import log_conflicts, reads, retention, terms
+from etcdpy.consensus import log_conflicts, reads, resending, retention, terms
 from etcdpy.consensus.messages import (
     APPEND,
     APPEND_RESPONSE,
@@ -74,7 +74,16 @@ def _send_commit(state: State, to: int, progress: Progress) -> None:
         return
     progress.commit_sent = log.commit
     term, _, fingerprint = log.terms.starts[-1]
-    state.post(APPEND, to, last, term, log.commit, hint=HINT_COMMIT_ONLY, context=fingerprint)
+    state.post(
+        APPEND,
+        to,
+        last,
+        term,
+        log.commit,
+        is_rejected=state.promises_confinement,
+        hint=HINT_COMMIT_ONLY,
+        context=fingerprint,
+    )
 
 
 def _send_appends(
@@ -108,7 +117,14 @@ def _send_append(state: State, to: int, progress: Progress, entries: Sequence[En
         entries = log.entries(progress.next, log.last_index + 1, state.config.append_bytes_max)
     fingerprint = log.terms.fingerprint_of(previous_term)
     state.post(
-        APPEND, to, previous, previous_term, log.commit, entries=entries, context=fingerprint
+        APPEND,
+        to,
+        previous,
+        previous_term,
+        log.commit,
+        entries=entries,
+        is_rejected=state.promises_confinement,
+        context=fingerprint,
     )
     progress.commit_sent = log.commit
     progress.sent(previous + len(entries), len(entries), size_of(entries))
@@ -149,7 +165,13 @@ def _send_snapshot(state: State, to: int, progress: Progress) -> None:
     history = state.log.terms.newest(state.log.last_index) if state.has_term_fingerprints else []
     entries = terms.to_entries(history)
     message = Message(
-        MessageKind.SNAPSHOT, to, state.id, state.term, entries=entries, snapshot=meta
+        MessageKind.SNAPSHOT,
+        to,
+        state.id,
+        state.term,
+        entries=entries,
+        is_rejected=state.promises_confinement,
+        snapshot=meta,
     )
     state.requests.append(SnapshotRequest(to, message))
 
@@ -248,6 +270,7 @@ def send_heartbeats(state: State) -> None:
                 match,
                 term,
                 commit,
+                is_rejected=state.promises_confinement,
                 hint=fingerprint,
                 context=read_round,
             )
@@ -288,8 +311,16 @@ def _send_empty_append(state: State, to: int, progress: Progress) -> None:
     term = log.find_term(previous)
     if term is None:
         _send_snapshot(state, to, progress)
-    else:
-        state.post(APPEND, to, previous, term, log.commit, context=log.terms.fingerprint_of(term))
+        return
+    state.post(
+        APPEND,
+        to,
+        previous,
+        term,
+        log.commit,
+        is_rejected=state.promises_confinement,
+        context=log.terms.fingerprint_of(term),
+    )
 
 
 def report_unreachable(state: State, member_id: int) -> None:
@@ -315,7 +346,7 @@ def report_snapshot(state: State, member_id: int, *, is_ok: bool) -> None:
 # ---- the follower's side
 
 
-def accept_leader(state: State, leader_id: int) -> bool:
+def accept_leader(state: State, message: Message) -> bool:
     """Follow a sender that claims to lead the current term; return whether it was accepted.
 
     A sender outside the local configuration may have been added by entries that this log lacks, so
@@ -323,12 +354,15 @@ def accept_leader(state: State, leader_id: int) -> bool:
 
     Raises: FatalError if two known members lead the same term, below feature level 6.
     """
+    leader_id = message.sender
     if state.leader_id != leader_id:
         if state.leader_id and not _supersedes_leader(state, leader_id):
             state.counters.unknown_leaders_rejected += 1
             return False
         state.become_follower(state.term, leader_id)
     state.election_elapsed = 0
+    if not state.has_leader_promised:
+        state.has_leader_promised = message.promises_confinement
     return True
 
 
@@ -349,7 +383,7 @@ def on_append(state: State, message: Message) -> None:
 
     Source: Raft (extended), section 5.3.
     """
-    if not accept_leader(state, message.sender):
+    if not accept_leader(state, message):
         return
     log = state.log
     evidence = log_conflicts.find_append_conflict(log, message)
@@ -386,7 +420,7 @@ def on_append(state: State, message: Message) -> None:
 
 def on_heartbeat(state: State, message: Message) -> None:
     """Reset the election timer, advance the commit index and respond to the leader."""
-    if not accept_leader(state, message.sender):
+    if not accept_leader(state, message):
         return
     log = state.log
     if message.log_term:
@@ -406,7 +440,7 @@ def on_heartbeat(state: State, message: Message) -> None:
 
 def on_snapshot(state: State, message: Message) -> None:
     """Replace the log with a snapshot, unless the log already has the snapshot's last entry."""
-    if not accept_leader(state, message.sender):
+    if not accept_leader(state, message):
         return
     meta = message.snapshot
     assert meta is not None
@@ -433,6 +467,7 @@ def _maybe_restore(state: State, meta: SnapshotMeta, starts: Sequence[terms.Term
     state.removed |= gone
     state.voters, state.learners = meta.conf
     state.applying_changes.clear()
+    resending.forget_all(state)  # the snapshot may contain them
     state.reset_progress()
 
 

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from etcdpy.base.errors import FatalError
-from etcdpy.consensus.interfaces import RandomSource, Storage
+from etcdpy.consensus.interfaces import RandomSource, ResendPolicy, Storage
 from etcdpy.consensus.log import RaftLog
 from etcdpy.consensus.log_room import LogRoom
 from etcdpy.consensus.messages import (
@@ -53,7 +53,7 @@ class RaftConfig:
     # Extra log kept for a member that gets a snapshot, in addition to the size of the transfer.
     retained_bytes_max: int = 512 << 20
     transfer_bytes: Callable[[], int] | None = None  # returns the current size of a transfer
-    # Proposals waiting for a leader; higher than the limit that applies to clients.
+    # Proposals that are queued or unsettled; higher than the limit that applies to clients.
     queued_count_max: int = 16_384
     queued_bytes_max: int = 256 << 20
     queued_ticks_max: int = 70  # until the proposer times out: 7 s by default
@@ -66,6 +66,8 @@ class RaftConfig:
     # Returns the data of this member's first entry as a leader. It must differ from that of any
     # other member or start, or be empty while the cluster's feature level is below 6.
     first_entry: Callable[[], bytes] | None = None
+    # Without a policy, this member resends nothing and promises no confinement, as release 0.8.
+    resend_policy: ResendPolicy | None = None
 
     def __post_init__(self) -> None:
         assert self.member_id > 0
@@ -81,6 +83,7 @@ class QueuedProposal(NamedTuple):
 
     data: bytes
     until_tick: int
+    is_confined: bool = False  # a peer has forwarded it for this term only; see `resending`
 
 
 class ReadRequest(NamedTuple):
@@ -108,6 +111,7 @@ class Counters:
     leaders_seen: int = 0  # how often a leader became known, even the same one again
     transfers_seen: int = 0  # elections for a leadership transfer that this member took part in
     proposals_dropped: int = 0
+    proposals_resent: int = 0
     forwards_refused: int = 0  # forwarded batches that were duplicates or reached a non-leader
     changes_refused: int = 0
     reads_dropped: int = 0
@@ -160,6 +164,7 @@ class State:
     def _init_member(self, meta: SnapshotMeta) -> None:
         """Initialize the fields that persist across terms."""
         self.id = self.config.member_id
+        self.promises_confinement = self.config.resend_policy is not None  # whenever it leads
         self.voters: tuple[int, ...] = meta.conf.voters  # ascending; as applied
         self.learners: tuple[int, ...] = meta.conf.learners  # ascending, none also a voter
         self.removed: set[int] = set(self.config.removed)  # ids are never used again
@@ -188,6 +193,7 @@ class State:
         self.vote = hard_state.vote  # 0 for none in this term
         self.persisted_hard_state = hard_state  # as on disk; its commit index may lag
         self.leader_id = 0  # 0 when none is known
+        self.has_leader_promised = False  # a message of that leader had `promises_confinement`
         self.role = Role.FOLLOWER
         self.reported_soft_state = SoftState()  # as of the last Ready
         self.votes: dict[int, bool] = {}  # member ID -> granted, in the current campaign
@@ -221,6 +227,12 @@ class State:
         self.queued: deque[QueuedProposal] = deque()
         self.queued_changes: deque[QueuedProposal] = deque()
         self.queued_bytes = 0  # total size of both queues
+        # ID -> the data and `until_tick` of each proposal that may be resent, oldest first. They
+        # were all given to the leader of `unsettled_term`. See `resending`.
+        self.unsettled: OrderedDict[bytes, tuple[bytes, int]] = OrderedDict()
+        self.unsettled_bytes = 0
+        self.unsettled_term = 0
+        self.settled_term = 0  # of the last committed entry that was compared with them
         # Reads that wait for a leader, for its first commit or for a heartbeat round.
         self.reads_waiting: list[ReadRequest] = []
         # read ID -> token for this member's outstanding reads. The IDs start at a random number,
@@ -348,7 +360,10 @@ class State:
         if term != self.term:
             self.term = term
             self.vote = 0
+        if self.role is LEADER:
+            self._drop_confined()
         self.leader_id = 0
+        self.has_leader_promised = False
         self.votes.clear()
         self.election_elapsed = 0
         self.draw_jitter()
@@ -356,6 +371,16 @@ class State:
         self.reset_progress()
         # Keep only this member's own reads. Peers resend theirs to the new leader.
         self.reads_waiting = [ReadRequest(self.id, read_id) for read_id in self.own_reads]
+
+    def _drop_confined(self) -> None:
+        """Keep a leader's promise as it steps down. The senders propose these again themselves."""
+        kept: deque[QueuedProposal] = deque()
+        for proposal in self.queued:
+            if proposal.is_confined:
+                self.queued_bytes -= len(proposal.data)
+            else:
+                kept.append(proposal)
+        self.queued = kept
 
     def become_follower(self, term: int, leader_id: int) -> None:
         """Become a follower in `term`. `leader_id` is 0 if the leader is unknown."""

@@ -133,6 +133,10 @@ class Channel:
         """Return the transport, unless the client has disconnected. HTTP/2 streams share it."""
         raise NotImplementedError
 
+    def has_input_ended(self) -> bool:
+        """Return whether the client has closed at least its sending side, as far as was read."""
+        return self.is_half_closed
+
     def find_stall(self) -> Hashable:
         """Return None unless writing is paused; then a value that changes as the client reads."""
         return count_unsent(self.find_transport()) if self.is_writing_paused else None
@@ -247,6 +251,17 @@ class Exchange:
         transport = connection.find_transport()
         sock = None if transport is None else transport.get_extra_info("socket")
         return not (tcp_options.is_closed_by_peer(sock) or connection.is_half_closed)
+
+    def is_awaited(self) -> bool:
+        """Return whether the client shows no sign of having given up on the response.
+
+        Unlike in `is_waiting`, any EOF counts, because curl's timeout looks like a half-close.
+        """
+        connection = self.connection
+        transport = connection.find_transport()
+        if self.is_done or transport is None or connection.has_input_ended():
+            return False
+        return not tcp_options.is_closed_by_peer(transport.get_extra_info("socket"))
 
     def header(self, name: str) -> str:
         """Return the value of the first header with this name, or an empty string."""

@@ -125,7 +125,7 @@ class TreeBackend:
     def applying_index(self) -> int:
         return self.commit
 
-    def submit(self, command: Command, outcome: ResultReceiver) -> None:
+    def submit(self, command: Command, outcome: ResultReceiver, request=None) -> None:
         self.commit += 1
         try:
             event = apply(self.tree, command)
@@ -136,7 +136,7 @@ class TreeBackend:
             outcome.set_result(event)
         self._notify_watchers()
 
-    def propose(self, command: Command) -> "asyncio.Future[Event]":
+    def propose(self, command: Command, request=None) -> "asyncio.Future[Event]":
         future: asyncio.Future[Event] = asyncio.get_running_loop().create_future()
         self.submit(command, future)
         return future

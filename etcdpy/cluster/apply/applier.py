@@ -8,6 +8,7 @@ leaves an entry unfinished, the next call continues it before applying any later
 import logging
 import time
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from typing import Any, Final, NamedTuple, Protocol
 
 from etcdpy.base.error_texts import NOT_CAPABLE, RAFT_INTERNAL, TOO_MANY, TOO_MANY_REQUESTS
@@ -24,7 +25,7 @@ from etcdpy.cluster.apply.level import Level, encode_no_op
 from etcdpy.cluster.apply.write_window import WRITE_BYTES
 from etcdpy.cluster.snapshots import term_rows
 from etcdpy.consensus.codec import decode_conf_change
-from etcdpy.consensus.interfaces import Applied
+from etcdpy.consensus.interfaces import Applied, ResendPolicy
 from etcdpy.consensus.messages import ConfChange, Entry, EntryKind
 
 log = logging.getLogger("etcdpy.etcdserver")
@@ -58,10 +59,17 @@ class ResultReceiver(Protocol):
         """Fail the proposal because it was rejected or timed out."""
 
 
+class ClientRequest(Protocol):
+    """The request behind a client's write. Only such a write is resent after a leader change."""
+
+    def is_awaited(self) -> bool:
+        """Return whether the client shows no sign of having given up on the response."""
+
+
 #: A proposal of this boot that has not been applied yet: its state machine, its command, the
-#: receiver of its result, its deadline in loop time, and `proposed_bytes` including it. A class
-#: would cost a call per proposal.
-_Pending = tuple[Commands[Any], Any, ResultReceiver, float, int]
+#: receiver of its result, its deadline in loop time, `proposed_bytes` including it, and the
+#: client's request, if any. A class would cost a call per proposal.
+_Pending = tuple[Commands[Any], Any, ResultReceiver, float, int, ClientRequest | None]
 #: An entry from a peer that has been decoded for validation: its data, state machine and command.
 _Decoded = tuple[bytes, Commands[Any], Any]
 
@@ -149,12 +157,18 @@ class EntryApplier:
 
     # Proposals
 
-    def register(
-        self, machine: int, command: Any, data: bytes, result: ResultReceiver, deadline_s: float
+    def register(  # noqa: PLR0917  # every write passes here, and keywords are slower
+        self,
+        machine: int,
+        command: Any,
+        data: bytes,
+        result: ResultReceiver,
+        deadline_s: float,
+        request: ClientRequest | None = None,
     ) -> bytes:
         """Register a proposal and return its entry data. `data` is the encoded `command`.
 
-        The result will be set on `result`.
+        The result will be set on `result`. Without a `request`, the proposal is never resent.
 
         Raises: EtcdError (TOO_MANY_REQUESTS if too many proposals are pending, RAFT_INTERNAL if the
             cluster's feature level is too low for the state machine).
@@ -168,7 +182,7 @@ class EntryApplier:
         self._counter = counter = self._counter + 1
         header = envelopes.HEADER.pack(self._origin, counter, machine)
         self.proposed_bytes += WRITE_BYTES + len(data)
-        self._pending[header] = (target, command, result, deadline_s, self.proposed_bytes)
+        self._pending[header] = (target, command, result, deadline_s, self.proposed_bytes, request)
         return header + data
 
     def _may_exceed(self, command: Any) -> bool:
@@ -199,11 +213,26 @@ class EntryApplier:
         self.proposed_bytes -= WRITE_BYTES + len(entry) - _HEADER_BYTES
         self.rejected_count += 1
 
+    def resend_policy(self, now_s: Callable[[], float]) -> ResendPolicy:
+        """Return the policy for Raft: resend a client's write while that client waits for it."""
+        return ResendPolicy(_HEADER_BYTES, self._has_request, partial(self._is_awaited, now_s))
+
+    def _has_request(self, header: bytes) -> bool:
+        pending = self._pending.get(header)
+        return pending is not None and pending[5] is not None
+
+    def _is_awaited(self, now_s: Callable[[], float], header: bytes) -> bool:
+        pending = self._pending.get(header)
+        if pending is None:
+            return False
+        _, _, _, deadline_s, _, request = pending
+        return now_s() < deadline_s and request is not None and request.is_awaited()
+
     def find_due(self, now_s: float) -> list[bytes]:
         """Return the envelopes of the proposals that have timed out."""
         # One pass, because each search for a dict's first item skips all the deleted ones again.
         due: list[bytes] = []
-        for header, (_, _, _, deadline_s, _) in self._pending.items():
+        for header, (_, _, _, deadline_s, _, _) in self._pending.items():
             if deadline_s > now_s:
                 break
             due.append(header)
@@ -217,7 +246,7 @@ class EntryApplier:
         for header in self.find_due(now_s):
             if (pending := self._pending.pop(header, None)) is None:
                 continue
-            _, _, result, deadline_s, total_bytes = pending
+            _, _, result, deadline_s, total_bytes, _ = pending
             self.settled_bytes = max(self.settled_bytes, total_bytes)
             self.failed_count += 1
             if not result.done():
@@ -361,7 +390,7 @@ class EntryApplier:
             self.unnotified_count -= 1
             machine.notify_watchers()
         if waiting is not None and self._pending.pop(header, None) is not None:
-            _, _, result, self.applied_deadline_s, self.applied_bytes = waiting
+            _, _, result, self.applied_deadline_s, self.applied_bytes, _ = waiting
             self.settled_bytes = max(self.settled_bytes, self.applied_bytes)
             if not result.done():
                 if failure is None:

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import Any, Protocol
 
 from etcdpy.base.errors import EtcdError
-from etcdpy.cluster.apply.applier import EntryApplier, ResultReceiver
+from etcdpy.cluster.apply.applier import ClientRequest, EntryApplier, ResultReceiver
 from etcdpy.cluster.apply.entries import HEADER_BYTES
 
 
@@ -42,11 +42,19 @@ class Proposer:
         """Return the log index of the proposal whose result is being set."""
         return self._applier.applied + 1
 
-    def propose(self, machine: int, command: Any, data: bytes, outcome: ResultReceiver) -> None:
+    def propose(
+        self,
+        machine: int,
+        command: Any,
+        data: bytes,
+        outcome: ResultReceiver,
+        request: ClientRequest | None = None,
+    ) -> None:
         """Propose a command. Its result is delivered to `outcome` exactly once.
 
         `machine` is the ID of the target state machine. `data` is the encoded command, which the
-        other members decode.
+        other members decode. If a leader change loses the command, it is proposed again as long as
+        `request` is awaited. The member's own commands have no request.
 
         Raises: EtcdError. The code is TOO_MANY_REQUESTS if too many proposals are pending. It is
             RAFT_INTERNAL if the member has stopped or the cluster's feature level is too low for
@@ -54,7 +62,7 @@ class Proposer:
         """
         applier = self._applier
         deadline_s = self._now_s() + self._timeout_s
-        entry = applier.register(machine, command, data, outcome, deadline_s)
+        entry = applier.register(machine, command, data, outcome, deadline_s, request)
         try:
             self._log.propose(entry)
         except EtcdError:

@@ -135,7 +135,7 @@ class WriteQueue:
         self.is_active = self._was_full = True
 
     def reopen(self) -> None:
-        """Empty the window, because its proposals may have been lost with the previous leader."""
+        """Empty the window, because not all that the previous leader has lost is resent."""
         self._applier.settled_bytes = self._applier.proposed_bytes
         self._soon(self._release)  # the caller is in the middle of Raft's update
 

@@ -15,6 +15,7 @@ from etcdpy.http.grpc.client_call import CLOSING, CallResult
 from etcdpy.http.grpc.local_call import LocalCall, LocalSender, LocalStream
 from etcdpy.http.grpc.methods import Method
 from etcdpy.http.grpc.request_head import GRPC, Head, oversized_head, read_head
+from etcdpy.http.grpc.requester import IS_CLIENT_WAITING
 from etcdpy.http.grpc.server import GrpcConfig, GrpcLimits, GrpcServer
 from etcdpy.http.http2.frames import WINDOW_MAX
 from etcdpy.http.http2.hpack import FIELDS_BYTES_MAX, Field, size_of
@@ -51,17 +52,19 @@ class InProcessServer:
         origin: Origin = NO_ORIGIN,
         window: int = STREAM_WINDOW,
         find_stall: Callable[[], Hashable] | None = None,
+        is_awaited: Callable[[], bool] | None = None,
     ) -> "LocalClient":
         """Return a client with its own connection, which acts with these certificate names.
 
         Its calls are counted and limited as those of `origin`. `window` limits the unread bytes of
-        a response. `find_stall` is that of the connection for which it acts.
+        a response. `find_stall` is that of the connection for which it acts, and `is_awaited` that
+        of the request.
         """
         info = _ANONYMOUS
         if certificate_names:
             info = ConnectionInfo(certificate_names=certificate_names)
         sender = LocalSender(self.server, info, origin)
-        sender.transport = _OpenTransport({CLIENT_STALL: find_stall})
+        sender.transport = _OpenTransport({CLIENT_STALL: find_stall, IS_CLIENT_WAITING: is_awaited})
         sender.window, sender.initial_window = WINDOW_MAX, window
         return LocalClient(self, sender)
 
@@ -141,7 +144,7 @@ class LocalClient:
 
 
 class _OpenTransport(asyncio.Transport):
-    """Shows that a client is still connected, and holds its `CLIENT_STALL`. It carries no data."""
+    """Shows that a client is still connected, and holds its extra information, but no data."""
 
     __slots__ = ()
 

@@ -1,20 +1,41 @@
-"""Decides whether a call that has waited in a queue is still worth serving."""
+"""Decides whether a call that has had to wait is still worth serving."""
 
 from time import perf_counter_ns
 from typing import Final
 
+from etcdpy.base.system import tcp_options
 from etcdpy.http.grpc.calls import Call
 from etcdpy.http.usage.clients import Client
 
 #: A call that has waited for this share of its timeout would probably be answered too late. Serving
 #: such calls would leave no time for those that can still succeed.
 LATE_SHARE: Final = 0.75
+#: The extra information of an in-process connection: a function that returns whether the request
+#: for which it acts is still awaited.
+IS_CLIENT_WAITING: Final = "is_client_waiting"
 
 
 def is_late(call: Call, waited_ns: int) -> bool:
     """Return whether too little of a call's timeout is left after this wait."""
     timeout_ns = call.head.timeout_ns
     return timeout_ns is not None and waited_ns >= timeout_ns * LATE_SHARE
+
+
+def is_awaited(call: Call) -> bool:
+    """Return whether the client shows no sign of having given up on a call.
+
+    This does not wait for the sweep that ends a late call, or for the socket's EOF to be read.
+    """
+    transport = call.sender.transport
+    if call.is_over or transport is None:
+        return False
+    timeout_ns = call.head.timeout_ns
+    if timeout_ns is not None and perf_counter_ns() - call.began_ns >= timeout_ns:
+        return False
+    is_client_waiting = transport.get_extra_info(IS_CLIENT_WAITING)
+    if is_client_waiting is not None:
+        return bool(is_client_waiting())
+    return not tcp_options.is_closed_by_peer(transport.get_extra_info("socket"))
 
 
 class CallRequester:

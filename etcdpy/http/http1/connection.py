@@ -84,6 +84,10 @@ class Connection(Channel):
         """Return the transport, unless the client has disconnected."""
         return self.transport
 
+    def has_input_ended(self) -> bool:
+        """Return whether the client, or the client of a v2 proxy, has closed its sending side."""
+        return self.is_half_closed or self._receiver.has_unread_suffix(wire.CLIENT_EOF)
+
     # Called by exchanges
 
     def write(self, data: bytes) -> None:

@@ -85,6 +85,10 @@ class Receiver:
         """Go's error text for a body that is truncated at this point."""
         return TRUNCATED if self._chunks is None else self._chunks.truncation
 
+    def has_unread_suffix(self, suffix: bytes) -> bool:
+        """Return whether the bytes that have not been parsed yet end with `suffix`."""
+        return self._data.endswith(suffix, self._position)
+
     def feed(self, data: bytes) -> None:
         """Add received bytes."""
         if self._position < len(self._data):

@@ -28,6 +28,9 @@ NOSNIFF = b"X-Content-Type-Options: nosniff\r\n"
 #: For a client over its rate limit. Every limit allows another request within a second.
 RETRY_AFTER = b"Retry-After: 1\r\n"
 CONTINUE = b"HTTP/1.1 100 Continue\r\n\r\n"
+#: The v2 proxy sends this after a request whose client has closed its sending side. It cannot
+#: half-close a TLS connection itself. Any other server sees a next request that is never completed.
+CLIENT_EOF = b"CLIENT-EOF"
 
 # A longer body is sent chunked, as in etcd, which knows a body's length only if the body fits in
 # its buffer.

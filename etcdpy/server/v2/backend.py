@@ -7,7 +7,7 @@ from collections.abc import Collection, Mapping
 from typing import Any, NamedTuple, Protocol
 
 from etcdpy.base.reported_version import ReportedVersion
-from etcdpy.cluster.apply.applier import ResultReceiver
+from etcdpy.cluster.apply.applier import ClientRequest, ResultReceiver
 from etcdpy.cluster.apply.write_queue import WriteQueue
 from etcdpy.http.overload.response_memory import ResponseMemory
 from etcdpy.server.v2.auth.access import Authorizer
@@ -103,8 +103,12 @@ class Backend(Storage, Protocol):
     def applying_index(self) -> int:
         """Return the log index of the command whose outcome is being set."""
 
-    def submit(self, command: Command, outcome: ResultReceiver) -> None:
+    def submit(
+        self, command: Command, outcome: ResultReceiver, request: ClientRequest | None = None
+    ) -> None:
         """Replicate and apply `command`, then set its result or error on `outcome` exactly once.
+
+        If a leader change loses the command, it is sent again as long as `request` is awaited.
 
         Raises: EtcdError TOO_MANY_REQUESTS if too many requests are pending, QUOTA_EXCEEDED if the
             quota is exceeded.

@@ -10,7 +10,7 @@ from typing import Final
 from etcdpy.base.error_texts import KEY_EXISTS
 from etcdpy.base.errors import EtcdError
 from etcdpy.base.loops import running_loop
-from etcdpy.cluster.apply.applier import ResultReceiver
+from etcdpy.cluster.apply.applier import ClientRequest, ResultReceiver
 from etcdpy.cluster.apply.proposer import Proposer
 from etcdpy.tree import stored_membership
 from etcdpy.tree.command import Command, encode
@@ -28,13 +28,19 @@ _REPEAT_S_MAX: Final = 5.0
 class InOrderWrite:
     """The `ResultReceiver` of a POST. It passes the result of the last attempt on to `outcome`."""
 
-    __slots__ = ("_command", "_deadline_s", "_outcome", "_proposer", "_tree")
+    __slots__ = ("_command", "_deadline_s", "_outcome", "_proposer", "_request", "_tree")
 
     def __init__(
-        self, command: Command, outcome: ResultReceiver, tree: Tree, proposer: Proposer
+        self,
+        command: Command,
+        outcome: ResultReceiver,
+        request: ClientRequest | None,
+        tree: Tree,
+        proposer: Proposer,
     ) -> None:
         self._command = command
         self._outcome = outcome
+        self._request = request
         self._tree = tree
         self._proposer = proposer
         self._deadline_s: float | None = None
@@ -70,7 +76,7 @@ class InOrderWrite:
                 if tree.find_node(below(command.path) + b"%020d" % index) is None:
                     break
                 self._proposer.propose(NUMBER, skip, encode(skip), _Unwanted())
-            self._proposer.propose(NUMBER, command, encode(command), self)
+            self._proposer.propose(NUMBER, command, encode(command), self, self._request)
         except EtcdError as error:
             if not self.done():
                 self._outcome.set_exception(error)

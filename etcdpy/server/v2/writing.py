@@ -58,7 +58,7 @@ class Write:
         if responses.audit is not None:
             receiver = responses.audit.wrap(exchange, command, receiver)
         try:
-            responses.backend.submit(command, receiver)
+            responses.backend.submit(command, receiver, exchange)
         except EtcdError as error:
             self.set_exception(error)
 

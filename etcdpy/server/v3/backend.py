@@ -4,7 +4,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import NamedTuple, Protocol
 
 from etcdpy.base.reported_version import ReportedVersion
-from etcdpy.cluster.apply.applier import ResultReceiver
+from etcdpy.cluster.apply.applier import ClientRequest, ResultReceiver
 from etcdpy.cluster.apply.write_queue import WriteQueue
 from etcdpy.cluster.membership.reconfiguration import Reconfiguration
 from etcdpy.consensus.interfaces import RaftStatus
@@ -133,8 +133,12 @@ class Backend(Protocol):
     def writes(self) -> WriteQueue:
         """Decides when a client's write may be passed to `propose`."""
 
-    def propose(self, command: Command, waiter: ResultReceiver) -> None:
+    def propose(
+        self, command: Command, waiter: ResultReceiver, request: ClientRequest | None = None
+    ) -> None:
         """Replicate and apply a command, and pass the outcome to `waiter`.
+
+        If a leader change loses the command, it is sent again as long as `request` is awaited.
 
         Raises: EtcdError if too many proposals are pending or the member has stopped.
         """

@@ -15,6 +15,7 @@ from etcdpy.base.go.durations import NS_PER_S
 from etcdpy.base.go.grpc_codes import Code
 from etcdpy.http.grpc.calls import Call
 from etcdpy.http.grpc.methods import Method, RpcError
+from etcdpy.http.grpc.requester import is_awaited
 from etcdpy.http.overload.response_memory import ResponseMemory
 from etcdpy.mvcc.alarms import NOSPACE
 from etcdpy.mvcc.auth.authorization import authorize_request
@@ -231,7 +232,7 @@ class ServiceContext:
             command.user, command.auth_revision = self.identify(proposal.call)
         backend = self.backend
         if backend.writes.has_room_for(command):
-            backend.propose(command, proposal)
+            backend.propose(command, proposal, proposal)
             return
         call = proposal.call
         timeout_ns, deadline = call.head.timeout_ns, None
@@ -287,7 +288,7 @@ class Unary(Method):
 
 
 class Proposal(CallWaiter):
-    """Waits until a call's command is applied, then sends the response."""
+    """Waits until a call's command is applied, then sends the response. A `ClientRequest`."""
 
     __slots__ = ("_leaders_seen", "context")
 
@@ -298,6 +299,10 @@ class Proposal(CallWaiter):
         self.context = context
         raft = context.backend.raft
         self._leaders_seen = -1 if raft.leader_id else raft.leaders_seen
+
+    def is_awaited(self) -> bool:
+        """Return whether the client shows no sign of having given up on the call."""
+        return is_awaited(self.call)
 
     def finish(self, result: Result) -> None:
         """Send the result as the response."""
@@ -334,10 +339,11 @@ class _QueuedWrite:
 
     def start(self) -> None:
         """Propose the command."""
+        proposal = self._proposal
         try:
-            self._proposal.context.backend.propose(self._command, self._proposal)
+            proposal.context.backend.propose(self._command, proposal, proposal)
         except Exception as error:  # this runs inside the apply loop, which must continue
-            fail_call(self._proposal.call, error)
+            fail_call(proposal.call, error)
 
     def reject(self, error: EtcdError) -> None:
         """End the call with the error."""

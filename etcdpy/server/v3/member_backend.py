@@ -13,7 +13,7 @@ from etcdpy.base.levels import LEVEL_V3, V3_ALARMS, V3_ENGINE, V3_USERS
 from etcdpy.base.loops import running_loop
 from etcdpy.base.reported_version import ReportedVersion
 from etcdpy.base.timers import Timers
-from etcdpy.cluster.apply.applier import ResultReceiver
+from etcdpy.cluster.apply.applier import ClientRequest, ResultReceiver
 from etcdpy.cluster.membership.handover import move_leader
 from etcdpy.cluster.membership.members import Cluster
 from etcdpy.cluster.membership.reconfiguration import Reconfiguration
@@ -119,14 +119,16 @@ class V3Backend:
     def is_serving(self) -> bool:
         return self._condition.accepts_clients
 
-    def propose(self, command: Command, waiter: ResultReceiver) -> None:
+    def propose(
+        self, command: Command, waiter: ResultReceiver, request: ClientRequest | None = None
+    ) -> None:
         """Replicate and apply a command. Raises: EtcdError."""
         audited = None if self.audit is None else self.audit.wrap(command, waiter)
         if audited is None:
-            self._proposer.propose(NUMBER, command, command.encode(), waiter)
+            self._proposer.propose(NUMBER, command, command.encode(), waiter, request)
             return
         try:
-            self._proposer.propose(NUMBER, command, command.encode(), audited)
+            self._proposer.propose(NUMBER, command, command.encode(), audited, request)
         except EtcdError:
             audited.withdraw()
             raise

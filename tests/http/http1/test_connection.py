@@ -190,7 +190,7 @@ def held(server: ServerThread, monkeypatch: pytest.MonkeyPatch) -> Held:
     """Hold back writes, and return the list of them. The test commits each one itself."""
     waiting: Held = []
     monkeypatch.setattr(
-        server.backend, "submit", lambda command, outcome: waiting.append((command, outcome))
+        server.backend, "submit", lambda command, outcome, _: waiting.append((command, outcome))
     )
     return waiting
 

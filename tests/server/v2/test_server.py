@@ -110,7 +110,7 @@ def test_stop_while_a_write_waits_for_its_commit(
     with ServerThread() as server:
         waiting: list[ResultReceiver] = []
 
-        def submit(command: Command, outcome: ResultReceiver) -> None:
+        def submit(command: Command, outcome: ResultReceiver, request=None) -> None:
             waiting.append(outcome)
 
         monkeypatch.setattr(server.backend, "submit", submit)

@@ -107,7 +107,7 @@ class SmallBackend:
     def register_service(self, prefix, handler) -> None:
         self.services.register(prefix, handler)
 
-    def propose(self, command: Command, waiter: ResultReceiver) -> None:
+    def propose(self, command: Command, waiter: ResultReceiver, request=None) -> None:
         if self.rejection is not None:
             raise self.rejection
         self.proposed.append((command, waiter))

@@ -20,7 +20,7 @@ def old_index_not_compared(patches: Patches) -> None:
     def on_append(state: State, message: Message) -> None:
         if message.index >= state.log.commit:
             before(state, message)
-        elif replication.accept_leader(state, message.sender):
+        elif replication.accept_leader(state, message):
             replication._respond(state, message, state.log.commit)
 
     patches.replace_handler(HANDLERS, on_append, before)

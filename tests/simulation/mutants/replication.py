@@ -167,7 +167,7 @@ _ON_APPEND = replication.on_append
 def _on_append_below_commit(state: State, message: Message) -> None:
     """Accept an append from below the commit index, instead of responding with that index."""
     log = state.log
-    replication.accept_leader(state, message.sender)
+    replication.accept_leader(state, message)
     last = log.maybe_append(message.index, message.log_term, message.entries)
     if last is None:
         _ON_APPEND(state, message)

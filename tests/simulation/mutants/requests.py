@@ -92,12 +92,11 @@ def raised_early(patches: Patches) -> None:
 def forward_kept(patches: Patches) -> None:
     before = proposals._forward
 
-    def forward(state: State, kind: Any, queue: Any) -> None:
-        kept = list(queue)
-        before(state, kind, queue)
+    def forward(state: State, batch: Any) -> None:
+        before(state, batch)
         if state.random.randrange(8) == 0:
-            queue.extend(kept)
-            state.queued_bytes += sum(len(held.data) for held in kept)
+            state.queued.extend(batch)
+            state.queued_bytes += sum(len(held.data) for held in batch)
 
     patches.replace(proposals, "_forward", forward)
 

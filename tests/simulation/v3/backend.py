@@ -64,7 +64,7 @@ class MemberBackend:
     def is_learner(self) -> bool:
         return self.member_id in self._member.core.state.learners
 
-    def propose(self, command: Command, waiter: ResultReceiver) -> None:
+    def propose(self, command: Command, waiter: ResultReceiver, request=None) -> None:
         self._member.propose_v3(command, waiter)
 
     def propose_internal(self, command: Command) -> None:

@@ -122,6 +122,11 @@ ETCDPY: tuple[Metric[MetricSources], ...] = (
         lambda m: m.raft.counters.proposals_dropped,
     ),
     counter(
+        "etcdpy_raft_proposals_resent_total",
+        "Number of clients' writes that were proposed again because a leader change had lost them.",
+        lambda m: m.raft.counters.proposals_resent,
+    ),
+    counter(
         "etcdpy_raft_forwards_refused_total",
         "Number of forwarded proposals rejected as duplicates or as meant for the leader of"
         " another term.",

@@ -74,12 +74,20 @@ class Relay:
         if not self._has_head and waits_for_change(exchange.head):
             exchange.abort()
         elif not self._has_head:
+            self._report_client_eof()
             left_s = HALF_CLOSED_S_MAX - exchange.took_ns() / NS_PER_S
             timer = asyncio.get_running_loop().call_later(max(left_s, 0), self._abort_if_unanswered)
             self.task.add_done_callback(lambda _: timer.cancel())
         self._is_ending = self._is_endless
         if self._is_ending and not self._is_mid_event:
             self.end(is_whole=not self._has_heartbeat)
+
+    def _report_client_eof(self) -> None:
+        """Keep the member from resending a write whose client may have given up on it."""
+        is_write = self._method not in _SAFE_METHODS
+        has_ended = self._exchange.connection.has_input_ended()
+        if is_write and has_ended and self._is_all_sent and self._connection is not None:
+            self._connection.report_client_eof()
 
     def _abort_if_unanswered(self) -> None:
         if not self._has_head:
@@ -171,6 +179,7 @@ class Relay:
     ) -> ResponseHead:
         """Raises: UpstreamError."""
         self._connection = connection
+        self._is_all_sent = False
         body = self._exchange.body
         size, is_whole = len(data), body is None or body.is_consumed
         if body is not None and not is_whole:
@@ -183,6 +192,7 @@ class Relay:
         if body is not None and not is_whole:
             self._is_body_sent = True
             await self._send_rest(connection, body)
+        self._report_client_eof()  # it may have come before the request was sent
         return await connection.head()
 
     async def _send_rest(self, connection: UpstreamConnection, body: Body) -> None:

@@ -18,6 +18,7 @@ from etcdpy.base.go.addresses import without_zone
 from etcdpy.base.go.urls import TLS_SCHEMES
 from etcdpy.cluster.peers.failures import describe_request_error
 from etcdpy.http.http1.receiver import BodyPart
+from etcdpy.http.messages.wire import CLIENT_EOF
 from etcdpy.http.tls.contexts import ClientTls
 from etcdpy.server.proxy.v2.response_parser import BadResponseError, ResponseHead, ResponseParser
 
@@ -73,6 +74,7 @@ class UpstreamConnection(asyncio.Protocol):
         self._buffered_bytes = 0
         self._sink: BodySink | None = None
         self._is_keep_alive = False
+        self._has_reported_eof = False  # no further request can follow
         self._is_over: bool | None = None  # None until the body ends, then whether it was complete
         self._writable: asyncio.Future[None] | None = None
         self._read_timer: asyncio.TimerHandle | None = None
@@ -91,7 +93,8 @@ class UpstreamConnection(asyncio.Protocol):
     @property
     def is_reusable(self) -> bool:
         """Whether the response is complete and the connection can carry another request."""
-        return self.is_open and self._is_keep_alive and self._is_over is True
+        is_complete = self._is_over is True
+        return is_complete and self.is_open and self._is_keep_alive and not self._has_reported_eof
 
     @property
     def has_responded(self) -> bool:
@@ -124,6 +127,15 @@ class UpstreamConnection(asyncio.Protocol):
         except TimeoutError:
             self.close()
             raise UpstreamError("i/o timeout", is_sent=True) from None
+
+    def report_client_eof(self) -> None:
+        """Tell the member, after a whole request, that the client may have left.
+
+        The member still responds, but no longer resends the write after a leader change.
+        """
+        if self._transport is not None and self.is_open and not self._has_reported_eof:
+            self._has_reported_eof = True
+            self._transport.write(CLIENT_EOF)
 
     async def head(self) -> ResponseHead:
         """Wait for the response head and return it. Raises: UpstreamError."""

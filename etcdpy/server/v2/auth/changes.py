@@ -12,6 +12,7 @@ from collections.abc import Callable
 from etcdpy.base.error_texts import KEY_EXISTS, KEY_NOT_FOUND
 from etcdpy.base.errors import EtcdError
 from etcdpy.base.logs import NOTICE
+from etcdpy.cluster.apply.applier import ClientRequest
 from etcdpy.server.credentials.passwords import Passwords
 from etcdpy.server.v2.auth import documents as auth_json
 from etcdpy.server.v2.auth import rules as auth_rules
@@ -31,7 +32,10 @@ _log = logging.getLogger("etcdpy.etcdserver.auth")
 
 
 class AuthChanges:
-    """Performs the auth changes that this member receives."""
+    """Performs the auth changes that this member receives.
+
+    A change that a leader change loses is sent again as long as its `request` is awaited.
+    """
 
     def __init__(self, storage: Storage, store: AuthStore, passwords: Passwords) -> None:
         self._storage = storage
@@ -44,16 +48,18 @@ class AuthChanges:
 
     # Users
 
-    async def create_or_update_user(self, user: User) -> tuple[User, bool]:
+    async def create_or_update_user(
+        self, user: User, request: ClientRequest | None = None
+    ) -> tuple[User, bool]:
         """Create a user or change its password. Return the user and whether it was created.
 
         Raises: AuthError, EtcdError.
         """
         if await self._exists(self._store.get_user, user.name):
-            return await self.update_user(user), False
-        return await self.create_user(user), True
+            return await self.update_user(user, request), False
+        return await self.create_user(user, request), True
 
-    async def create_user(self, user: User) -> User:
+    async def create_user(self, user: User, request: ClientRequest | None = None) -> User:
         """Create a user. Raises: AuthError, EtcdError."""
         if not user.password:
             message = f"Cannot create user {user.name} with an empty password"
@@ -62,59 +68,71 @@ class AuthChanges:
         created = auth_rules.with_root_role(User(user.name, hashed, user.roles))
         exists = AuthError(409, f"User {user.name} already exists.")
         data = auth_json.render_user(created)
-        await self._write(CommandKind.CREATE, USERS, user.name, data, {KEY_EXISTS: exists})
+        await self._write(
+            CommandKind.CREATE, USERS, user.name, data, {KEY_EXISTS: exists}, request=request
+        )
         _log.log(NOTICE, "created user %s", user.name)
         return created
 
-    async def update_user(self, user: User) -> User:
+    async def update_user(self, user: User, request: ClientRequest | None = None) -> User:
         """Change a user's roles, password or both. Raises: AuthError, EtcdError."""
         await self._storage.linearized()
         async with self._merging:
             old = self._store.get_user(user.name)
             hashed = await self._passwords.hash(user.password) if user.password else ""
             new = auth_rules.merge_user(old, user, hashed)
-            await self._write(CommandKind.UPDATE, USERS, user.name, auth_json.render_user(new))
+            await self._write(
+                CommandKind.UPDATE, USERS, user.name, auth_json.render_user(new), request=request
+            )
         _log.log(NOTICE, "updated user %s", user.name)
         return new
 
-    async def delete_user(self, name: str) -> None:
+    async def delete_user(self, name: str, request: ClientRequest | None = None) -> None:
         """Remove a user. Raises: AuthError, EtcdError."""
         if self._store.is_enabled() and name == auth_rules.ROOT:
             raise AuthError(403, "Cannot delete root user while auth is enabled.")
         missing = AuthError(404, f"User {name} does not exist")
-        await self._write(CommandKind.DELETE, USERS, name, errors={KEY_NOT_FOUND: missing})
+        await self._write(
+            CommandKind.DELETE, USERS, name, errors={KEY_NOT_FOUND: missing}, request=request
+        )
         _log.log(NOTICE, "deleted user %s", name)
 
     # Roles
 
-    async def create_role(self, role: Role) -> None:
+    async def create_role(self, role: Role, request: ClientRequest | None = None) -> None:
         """Create a role. Raises: AuthError, EtcdError."""
         auth_rules.reject_root_role(role.name)
         exists = AuthError(409, f"Role {role.name} already exists.")
         data = auth_json.render_role(role)
-        await self._write(CommandKind.CREATE, ROLES, role.name, data, {KEY_EXISTS: exists})
+        await self._write(
+            CommandKind.CREATE, ROLES, role.name, data, {KEY_EXISTS: exists}, request=request
+        )
         _log.log(NOTICE, "created new role %s", role.name)
 
-    async def update_role(self, role: Role) -> Role:
+    async def update_role(self, role: Role, request: ClientRequest | None = None) -> Role:
         """Grant and revoke a role's permissions. Raises: AuthError, EtcdError."""
         auth_rules.reject_root_role(role.name)
         await self._storage.linearized()
         async with self._merging:
             new = auth_rules.merge_role(self._store.get_role(role.name), role)
-            await self._write(CommandKind.UPDATE, ROLES, role.name, auth_json.render_role(new))
+            await self._write(
+                CommandKind.UPDATE, ROLES, role.name, auth_json.render_role(new), request=request
+            )
         _log.log(NOTICE, "updated role %s", role.name)
         return new
 
-    async def delete_role(self, name: str) -> None:
+    async def delete_role(self, name: str, request: ClientRequest | None = None) -> None:
         """Delete a role without revoking it from its users. Raises: AuthError, EtcdError."""
         auth_rules.reject_root_role(name)
         missing = AuthError(404, f"Role {name} doesn't exist.")
-        await self._write(CommandKind.DELETE, ROLES, name, errors={KEY_NOT_FOUND: missing})
+        await self._write(
+            CommandKind.DELETE, ROLES, name, errors={KEY_NOT_FOUND: missing}, request=request
+        )
         _log.log(NOTICE, "deleted role %s", name)
 
     # Enabling and disabling auth
 
-    async def enable(self) -> None:
+    async def enable(self, request: ClientRequest | None = None) -> None:
         """Enable auth.
 
         Clients without credentials keep full access until the guest role is restricted.
@@ -127,21 +145,21 @@ class AuthChanges:
         if not await self._exists(self._store.get_role, auth_rules.GUEST):
             _log.info("no guest role access found, creating default")
             try:
-                await self.create_role(auth_rules.NEW_GUEST_ROLE)
+                await self.create_role(auth_rules.NEW_GUEST_ROLE, request)
             except (AuthError, EtcdError):
                 _log.error("error creating guest role. aborting auth enable.")
                 raise
-        await self._set_enabled(b"true", "enabl")
+        await self._set_enabled(b"true", "enabl", request)
 
-    async def disable(self) -> None:
+    async def disable(self, request: ClientRequest | None = None) -> None:
         """Disable auth. Raises: AuthError, EtcdError."""
         if not self._store.is_enabled():
             raise AuthError(409, "already disabled")
-        await self._set_enabled(b"false", "disabl")
+        await self._set_enabled(b"false", "disabl", request)
 
-    async def _set_enabled(self, value: bytes, verb: str) -> None:
+    async def _set_enabled(self, value: bytes, verb: str, request: ClientRequest | None) -> None:
         try:
-            await self._write(CommandKind.UPDATE, AUTH_ROOT, "enabled", value)
+            await self._write(CommandKind.UPDATE, AUTH_ROOT, "enabled", value, request=request)
         except EtcdError as error:
             _log.error("error %sing auth (%s)", verb, error)
             raise
@@ -165,22 +183,24 @@ class AuthChanges:
         name: str,
         value: bytes = b"",
         errors: dict[int, AuthError] | None = None,
+        *,
+        request: ClientRequest | None,
     ) -> None:
         """Propose a change to one file. `errors` maps store error codes to the errors to raise.
 
         Raises: AuthError, EtcdError.
         """
-        await self._make_directories()
+        await self._make_directories(request)
         path = path_of(directory, name)
         assert path is not None  # the name is a component of a clean path
         try:
-            await self._storage.propose(Command(kind, self._storage.now_ns(), path, value))
+            await self._storage.propose(Command(kind, self._storage.now_ns(), path, value), request)
         except EtcdError as error:
             if errors and error.code in errors:
                 raise errors[error.code] from None
             raise
 
-    async def _make_directories(self) -> None:
+    async def _make_directories(self, request: ClientRequest | None) -> None:
         """Create the auth directories and the `enabled` flag, once per process, as etcd does."""
         if self._has_directories:
             return
@@ -188,7 +208,7 @@ class AuthChanges:
             now_ns = self._storage.now_ns()
             command = Command(CommandKind.CREATE, now_ns, path, value, is_dir=not value)
             try:
-                await self._storage.propose(command)
+                await self._storage.propose(command, request)
             except EtcdError as error:
                 if error.code != KEY_EXISTS:
                     _log.error("failed to create auth directories in the store (%s)", error)

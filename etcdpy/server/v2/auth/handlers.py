@@ -70,7 +70,7 @@ async def serve_enable(backend: Backend, exchange: Exchange) -> Response:
         error := await backend.authorizer.authorize_admin_route(exchange.caller, exchange.path)
     ):
         return error
-    return await _respond(backend, _switch(backend.authorizer, exchange.head.method))
+    return await _respond(backend, _switch(backend.authorizer, exchange))
 
 
 async def get_v3_status(backend: Backend, exchange: Exchange) -> Response:
@@ -80,12 +80,16 @@ async def get_v3_status(backend: Backend, exchange: Exchange) -> Response:
     return Response(200, JSON_TYPE, body + b"\n")
 
 
-async def _switch(authorizer: Authorizer, method: str) -> Response:
+async def _switch(authorizer: Authorizer, exchange: Exchange) -> Response:
+    method = exchange.head.method
     # As in etcd, this counts as a read in the store statistics, even for PUT and DELETE.
     is_enabled = authorizer.store.is_enabled()
     if method == "GET":
         return _show(gojson.dumps({"enabled": is_enabled}))
-    await (authorizer.changes.enable() if method == "PUT" else authorizer.changes.disable())
+    if method == "PUT":
+        await authorizer.changes.enable(exchange)
+    else:
+        await authorizer.changes.disable(exchange)
     return Response(200)
 
 
@@ -140,7 +144,7 @@ async def _users(authorizer: Authorizer, exchange: Exchange, name: str) -> Respo
         return _show(auth_json.render_user_with_roles(user, roles))
     if exchange.head.method == "PUT":
         return await _put_user(authorizer.changes, exchange, name)
-    await authorizer.changes.delete_user(name)
+    await authorizer.changes.delete_user(name, exchange)
     return Response(200)
 
 
@@ -157,11 +161,11 @@ async def _put_user(changes: AuthChanges, exchange: Exchange, name: str) -> Resp
     if requested.is_update:
         if requested.roles:
             raise RequestError(400, b"User JSON contains both roles and grant/revoke")
-        user = await changes.update_user(requested)
+        user = await changes.update_user(requested, exchange)
     elif requested.roles:
-        user = await changes.create_user(requested)
+        user = await changes.create_user(requested, exchange)
     else:
-        user, is_created = await changes.create_or_update_user(requested)
+        user, is_created = await changes.create_or_update_user(requested, exchange)
     shown = auth_json.render_user(User(user.name, roles=user.roles))
     return _show(shown, 201 if is_created else 200)
 
@@ -179,7 +183,7 @@ async def _roles(authorizer: Authorizer, exchange: Exchange, name: str) -> Respo
         return _show(auth_json.render_role(store.get_role(name)))
     if exchange.head.method == "PUT":
         return await _put_role(authorizer.changes, exchange, name)
-    await authorizer.changes.delete_role(name)
+    await authorizer.changes.delete_role(name, exchange)
     return Response(200)
 
 
@@ -187,11 +191,11 @@ async def _put_role(changes: AuthChanges, exchange: Exchange, name: str) -> Resp
     """Create a role, or update it if the request grants or revokes permissions."""
     requested = await _read_named(auth_json.read_role, exchange, b"Role", name)
     if not requested.is_update:
-        await changes.create_role(requested)
+        await changes.create_role(requested, exchange)
         return _show(auth_json.render_role(requested), 201)
     if not requested.permissions.is_empty:
         raise RequestError(400, b"Role JSON contains both permissions and grant/revoke")
-    return _show(auth_json.render_role(await changes.update_role(requested)))
+    return _show(auth_json.render_role(await changes.update_role(requested, exchange)))
 
 
 async def _read_named(

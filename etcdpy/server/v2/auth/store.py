@@ -13,6 +13,7 @@ from typing import NamedTuple, Protocol
 
 from etcdpy.base.error_texts import KEY_NOT_FOUND
 from etcdpy.base.errors import EtcdError
+from etcdpy.cluster.apply.applier import ClientRequest
 from etcdpy.server.v2.auth import documents as auth_json
 from etcdpy.server.v2.auth import rules as auth_rules
 from etcdpy.server.v2.auth.rules import AuthError, Role, RolePermissions, User
@@ -43,8 +44,12 @@ class Storage(Protocol):
     def now_ns(self) -> int:
         """Return the wall clock, Unix nanoseconds."""
 
-    def propose(self, command: Command) -> "asyncio.Future[Event]":
+    def propose(
+        self, command: Command, request: ClientRequest | None = None
+    ) -> "asyncio.Future[Event]":
         """Replicate and apply `command`. The future resolves to its event or its EtcdError.
+
+        If a leader change loses the command, it is sent again as long as `request` is awaited.
 
         Raises: EtcdError TOO_MANY_REQUESTS if too many requests are pending, QUOTA_EXCEEDED if the
             quota is exceeded.

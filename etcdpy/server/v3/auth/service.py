@@ -315,7 +315,8 @@ class Authenticate(Unary):
             secret = digest_of(letters.encode())
             request = UserRequest(Action.LOG_IN, name, secret=secret)
             request.since = since
-            context.backend.propose(Command(USERS, request), _LoginProposal(context, call, letters))
+            login = _LoginProposal(context, call, letters)
+            context.backend.propose(Command(USERS, request), login, login)
             return
         try:
             token = tokens.sign(name, context.users.revision)

@@ -11,14 +11,17 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import closing, suppress
+from functools import partial
 from typing import Final, NamedTuple, TypeVar
 
 from etcdpy.base.go.grpc_codes import Code
 from etcdpy.base.loops import sleep
 from etcdpy.base.tasks import spawn
 from etcdpy.http.grpc.calls import Call
+from etcdpy.http.grpc.client_call import CallResult
 from etcdpy.http.grpc.local import InProcessServer, LocalClient
 from etcdpy.http.grpc.methods import Method, RpcError
+from etcdpy.http.grpc.requester import is_awaited
 from etcdpy.http.http2.hpack import Field
 from etcdpy.http.known_clients import go_client_fields
 from etcdpy.pb.errors import COMPACTED, STOPPED
@@ -32,7 +35,8 @@ DEFAULT_TTL_S: Final = 60
 #: The keys of the candidates are in the range [name + BEGIN, name + END).
 BEGIN: Final = b"/"
 END: Final = b"0"
-#: How long one attempt at a clean-up may take, and how long a failed call waits for its clean-up.
+#: How long one attempt at a clean-up may take, how long a failed call waits for its clean-up, and
+#: how long a release outlives its client.
 _CLEANUP_TIMEOUT_S: Final = 5.0
 #: The pause before a clean-up is repeated.
 CLEANUP_PAUSE_S: Final = 1.0
@@ -69,7 +73,7 @@ class Recipe(AsyncMethod):
 
     async def run(self, call: Call, message: bytes) -> None:
         """Run the handler with an `InternalClient` for this call, and clean up if it fails."""
-        with closing(InternalClient(self._connect(call), call, self.is_endless)) as caller:
+        with closing(InternalClient(self._port, call, self.is_endless)) as caller:
             self._callers[call] = caller
             try:
                 await self._handle(caller, call, message)
@@ -106,14 +110,11 @@ class Recipe(AsyncMethod):
         except TimeoutError:
             raise RpcError(Code.UNAVAILABLE, STOPPED.text) from None
 
-    def _connect(self, call: Call) -> LocalClient:
-        return self._port.connect(call.certificate_names, call.sender.origin.as_internal())
-
     async def _clean_up(self, call: Call, clean_up: CleanUp) -> None:
         """Repeat a clean-up until it is applied, because the client may keep its lease alive."""
         message, fields = clean_up.first.SerializeToString(), _credentials_of(call)
         while True:
-            with closing(self._connect(call)) as client:
+            with closing(_connect(self._port, call)) as client:
                 response = await client.call(
                     _TXN, message, metadata=fields, timeout_s=_CLEANUP_TIMEOUT_S
                 )
@@ -141,7 +142,7 @@ async def finish_clean_ups(methods: Iterable[Method]) -> None:
 class InternalClient:
     """Makes internal calls with the original client's credentials."""
 
-    def __init__(self, client: LocalClient, call: Call, is_stream: bool) -> None:
+    def __init__(self, port: InProcessServer, call: Call, is_stream: bool) -> None:
         """Make internal calls on behalf of `call`.
 
         If `call` requires a leader, so does the first internal call. For a stream, all of them do,
@@ -152,7 +153,8 @@ class InternalClient:
         self.clean_up: CleanUp | None = None
         #: The scope of the handler, which expires only at a shutdown.
         self.deadline = asyncio.timeout(None)
-        self._client = client
+        self._port = port
+        self._client = _connect(port, call, partial(is_awaited, call))
         self._call = call
         self._is_stream = is_stream
         self._watch_fields = go_client_fields(call.head) if is_stream else []
@@ -172,8 +174,16 @@ class InternalClient:
         Raises: RpcError if the call fails. A timeout keeps its status code, and `_code_of` chooses
             the code for other errors.
         """
-        fields, self._fields = self._fields, self._later_fields
+        fields = self._take_fields()
         response = await self._client.call(path, request.SerializeToString(), metadata=fields)
+        return self._parse(response, kind)
+
+    def _take_fields(self) -> list[Field]:
+        fields = self._fields
+        self._fields = self._later_fields
+        return fields
+
+    def _parse(self, response: CallResult, kind: type[A]) -> A:
         status = response.status
         if not status.is_ok:
             if status.text == NOT_FOR_LEARNER:
@@ -189,6 +199,17 @@ class InternalClient:
     async def txn(self, request: rpc_pb2.TxnRequest) -> rpc_pb2.TxnResponse:
         """Call Txn."""
         return await self.call(_TXN, request, rpc_pb2.TxnResponse)
+
+    async def lasting_txn(self, request: rpc_pb2.TxnRequest) -> rpc_pb2.TxnResponse:
+        """Call Txn, and keep that call open for a while if the client leaves meanwhile.
+
+        A leader change then does not lose the transaction, so it must be safe at any later time.
+        """
+        with closing(_connect(self._port, self._call)) as client:
+            stream = client.open(_TXN, metadata=self._take_fields())
+            stream.send(request.SerializeToString(), is_last=True)
+            response = await stream.read_response(linger_s=_CLEANUP_TIMEOUT_S)
+        return self._parse(response, rpc_pb2.TxnResponse)
 
     async def ensure_lease(self, lease: int) -> int:
         """Return `lease`, or the ID of a new lease if it is 0."""
@@ -256,6 +277,14 @@ def guarded(key: bytes, revision: int, operation: rpc_pb2.RequestOp) -> rpc_pb2.
 def deletion_of(key: bytes) -> rpc_pb2.RequestOp:
     """Return the operation that deletes a key."""
     return rpc_pb2.RequestOp(request_delete_range=rpc_pb2.DeleteRangeRequest(key=key))
+
+
+def _connect(
+    port: InProcessServer, call: Call, is_awaited: Callable[[], bool] | None = None
+) -> LocalClient:
+    """Return a client that acts for `call`. Without `is_awaited`, its writes outlive that call."""
+    origin = call.sender.origin.as_internal()
+    return port.connect(call.certificate_names, origin, is_awaited=is_awaited)
 
 
 def _credentials_of(call: Call) -> list[Field]:

@@ -50,7 +50,9 @@ class Releases:
                 request.compare.append(if_created_at(key, created))
             if attempt_count < GUARDED_ATTEMPTS_MAX:
                 request.compare.append(_if_unchanged_since(key, revision))
-            response = await caller.txn(request)
+                response = await caller.lasting_txn(request)
+            else:
+                response = await caller.txn(request)
             self.observe(response.header)
             kvs = () if response.succeeded else response.responses[0].response_range.kvs
             if not kvs or created not in (None, kvs[0].create_revision):

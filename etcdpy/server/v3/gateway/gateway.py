@@ -85,7 +85,9 @@ class Gateway:
         """Handle one HTTP request."""
         connection = exchange.connection
         names = connection.info.certificate_names if self._uses_certificates else ()
-        client = self._port.connect(names, connection.origin, _WINDOW_BYTES, connection.find_stall)
+        client = self._port.connect(
+            names, connection.origin, _WINDOW_BYTES, connection.find_stall, exchange.is_awaited
+        )
         try:
             await self._serve(exchange, client)
         finally:

@@ -120,7 +120,7 @@ def test_a_success_without_a_message_has_an_empty_body(server: MemberThread) -> 
 def test_a_cluster_failure_is_an_internal_error(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    def fail(backend: TreeBackend, command: object) -> None:
+    def fail(backend: TreeBackend, command: object, request: object) -> None:
         raise EtcdError(RAFT_INTERNAL, b"etcdserver: request timed out")
 
     monkeypatch.setattr(TreeBackend, "propose", fail)

@@ -33,7 +33,7 @@ class Recorder(TreeBackend):
         self.fails_writes = False
         self.delay: asyncio.Event | None = None
 
-    def propose(self, command: Command) -> "asyncio.Future[Event]":
+    def propose(self, command: Command, request=None) -> "asyncio.Future[Event]":
         self.commands.append(command)
         if self.fails_writes:
             raise EtcdError(RAFT_INTERNAL, b"etcdserver: request timed out")
