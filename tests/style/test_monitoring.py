@@ -184,6 +184,7 @@ def test_each_of_our_default_metrics_is_on_the_dashboard_or_listed_as_a_detail()
         "etcdpy_raft_snapshot_index",
         "etcdpy_raft_forwards_refused_total",
         "etcdpy_raft_changes_refused_total",
+        "etcdpy_raft_proposals_resent_total",
         "etcdpy_raft_reads_dropped_total",
         "etcdpy_raft_messages_misdirected_total",
         "etcdpy_raft_strangers_refused_total",
