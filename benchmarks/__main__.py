@@ -25,7 +25,6 @@ from benchmarks import (
 )
 from benchmarks.contenders import COMPILED
 from benchmarks.plan import BOTH_BUILDS, REPEATED_PARTS, Plan, parse
-from benchmarks.probe import quantile
 from benchmarks.samples import Sample, rows, table
 from benchmarks.starts import UsualMember, measure_command, measure_library, seconds_to_health
 from benchmarks.storage import runner as storage
@@ -100,20 +99,9 @@ def run_versions(plan: Plan) -> Iterator[Sample]:
 
 def run_failover(plan: Plan) -> Iterator[Sample]:
     """Both clusters run all the time; each round ends one's leader and then the other's."""
-    ways = (
-        ("leader killed with -9, next write", failover.kill, plan.failovers),
-        ("leader asked to end, longest pause", failover.terminate, max(1, plan.failovers // 4)),
-    )
     with clustered(plan, plan.kinds) as clusters:
-        for case, end, rounds in ways:
-            print(f"  {case}", file=sys.stderr, flush=True)
-            found: dict[Kind, list[float]] = {kind: [] for kind in plan.kinds}
-            for _ in range(rounds):
-                for cluster in clusters:
-                    found[cluster.kind].append(end(cluster) * 1000)
-            for kind, pauses_ms in found.items():
-                yield from (Sample(case, "ms", kind, pause_ms) for pause_ms in pauses_ms)
-                yield Sample(case, "p90 ms", kind, quantile(pauses_ms, 0.9))
+        for case in failover.CASES:
+            yield from failover.measure(case, clusters, plan.failovers)
 
 
 def run_units(plan: Plan) -> Iterator[Sample]:

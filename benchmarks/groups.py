@@ -23,14 +23,14 @@ class Group:
     options: str
 
 
-#: Each measures the package and pure Python. The most important results come first.
+#: Each measures the package and pure Python. The most important results come first, and a
+#: new group comes last, because it has no stored run until the next release.
 GROUPS = (
     Group("curl", "Requests of curl", 200, "--only curl --rounds 7"),
     Group("few-clients", "Few clients and busy machines", 280, "--only few-clients --rounds 5"),
     Group("v2-clients", "Many v2 clients", 240, "--only v2-clients --rounds 7"),
     Group("kubernetes", "Kubernetes", 220, "--only kubernetes"),
     Group("v3", "v3 requests", 190, "--only calls --connections 64"),
-    Group("failover", "Failover", 80, "--only failover --failovers 5"),
     Group("starts", "Starting", 50, "--only starts --rounds 1"),
     Group(
         "v2-costs", "CPU cost of v2 requests", 70, "--only units --server etcdpy --watchers 20000"
@@ -38,6 +38,7 @@ GROUPS = (
     Group("v2-keys", "50,000 v2 keys", 170, "--only million --keys 50000 --rounds 1"),
     Group("v3-keys", "A million v3 keys", 300, "--only versions --rounds 1"),
     Group("production", "The production cluster", 310, "--only production --seconds 2"),
+    Group("failover", "Failover", 280, "--only failover --failovers 5"),
 )
 
 

@@ -74,7 +74,7 @@ def parse(arguments: list[str]) -> Plan:
         connections=tuple(found.connections or ((64,) if quick else CONNECTIONS)),
         watchers=found.watchers or (500 if quick else 10_000),
         keys=keys,
-        failovers=found.failovers or (2 if quick else 20),
+        failovers=found.failovers or (1 if quick else ROUNDS),
         directory=found.directory,
         json=found.json,
         storage=storage,
@@ -131,7 +131,7 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("--connections", type=int, action="append", help="may be repeated")
     parser.add_argument("--watchers", type=int)
     parser.add_argument("--keys", type=int)
-    parser.add_argument("--failovers", type=int, help="how often each server's leader is killed")
+    parser.add_argument("--failovers", type=int, help="the rounds of each failover case")
     parser.add_argument("--directory", type=Path, help="on the disk to be measured")
     parser.add_argument("--json", type=Path, help="where the figures are kept")
     return parser

@@ -6,16 +6,15 @@ The text between the comments `figures: NAME` and `end` is generated. The runs a
 
 import re
 import shutil
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from statistics import median
 
-from benchmarks import conclusions, etcd_ahead, size_table
+from benchmarks import conclusions, etcd_ahead, failover_table, size_table
 from benchmarks.contenders import BUILDS
 from benchmarks.groups import GROUPS, Runs, read_runs
 from benchmarks.kept import Run
-from benchmarks.samples import markdown, number
+from benchmarks.samples import markdown, median_and_range
 from benchmarks.selections import SELECTIONS
 from benchmarks.summary import NOT_MEASURED, marked, summary
 from tests.harness.process import ROOT
@@ -32,18 +31,14 @@ def table_of(run: Run) -> str:
     """Return all results of a run as a Markdown table."""
     servers = {**BUILDS, "etcd": "etcd"}
     lines = [
-        [row.case, marked(row.unit), *(_cell(row.values.get(one, [])) for one in servers)]
+        [
+            row.case,
+            marked(row.unit),
+            *(median_and_range(row.values.get(name, [])) for name in servers),
+        ]
         for row in run.rows
     ]
     return markdown(["Case", "Unit", *servers.values()], lines)
-
-
-def _cell(values: Sequence[float]) -> str:
-    if not values:
-        return "–"
-    if len(values) == 1:
-        return number(values[0])
-    return f"{number(median(values))} ({number(min(values))}–{number(max(values))})"
 
 
 def _all_results(runs: Runs) -> str:
@@ -72,6 +67,7 @@ def _machine(runs: Runs) -> str:
 BLOCKS: dict[str, Callable[[Runs], str]] = {
     "machine": _machine,
     **{name: partial(summary, selection) for name, selection in SELECTIONS.items()},
+    "failover": lambda runs: failover_table.table(failover_table.latest_run(runs, ROOT)),
     "etcd_ahead": etcd_ahead.tables,
     "etcd_cores": conclusions.etcd_cores,
     "all_results": _all_results,
@@ -102,6 +98,7 @@ def publish(results: Path, root: Path) -> None:
     for path, text in texts.items():
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text(text)
+    failover_table.remove_superseded(runs, root)
 
 
 if __name__ == "__main__":

@@ -65,6 +65,15 @@ def number(value: float) -> str:
     return f"{value:.3g}"
 
 
+def median_and_range(values: Sequence[float]) -> str:
+    """Return a table's cell: the median, with the lowest and highest of several values."""
+    if not values:
+        return "–"
+    if len(values) == 1:
+        return number(values[0])
+    return f"{number(median(values))} ({number(min(values))}–{number(max(values))})"
+
+
 def markdown(head: Sequence[str], lines: Sequence[Sequence[str]]) -> str:
     """Return a Markdown table."""
     first, *rest = (f"| {' | '.join(line)} |" for line in (head, *lines))

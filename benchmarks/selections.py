@@ -65,10 +65,6 @@ STORES: Selection = {
     (f"{_V3_KEYS}: Range of all", "s"): "A million v3 keys: read all",
     (f"{_V3_KEYS}: DeleteRange of all", "s"): "A million v3 keys: delete all",
 }
-FAILURES: Selection = {
-    ("leader killed with -9, next write", "ms"): "After `kill -9` of the leader",
-    ("leader asked to end, longest pause", "ms"): "When the leader is stopped",
-}
 EMBEDDED: Selection = {
     ("start in Python: first Server", "cpu ms"): "Start of the first `Server` in a process",
     ("start in Python: further Server", "cpu ms"): "Start of a further `Server`",
@@ -86,6 +82,5 @@ SELECTIONS: dict[str, Selection] = {
     "kubernetes": KUBERNETES,
     "v3": V3,
     "stores": STORES,
-    "failures": FAILURES,
     "embedded": EMBEDDED,
 }
