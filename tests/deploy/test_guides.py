@@ -17,6 +17,7 @@ from tests.harness.releases import (
     FORMAT_8,
     PREVIOUS,
     PREVIOUS_VERSION,
+    WITHOUT_RESTART,
     read_released,
     unpack_release,
 )
@@ -82,9 +83,9 @@ class Host:
     def follow_released(self, fragment: str) -> str:
         """Run a block of 0.7.0's upgrade guide, which operators may have put into scripts."""
         page = self._root / "upgrade.md"
-        page.write_bytes(read_released("6e17725b", "docs/guides/upgrade.md"))
+        page.write_bytes(read_released(WITHOUT_RESTART, "docs/guides/upgrade.md"))
         text = get_block(str(page), fragment).text
-        return self.run(text.replace("etcdpy-0.7.0-1", "etcdpy-0.8.0-1"))
+        return self.run(text.replace("etcdpy-0.7.0-1", "etcdpy-0.9.0-1"))
 
     def wait_for_status(self, text: str, count: int = 1) -> None:
         wait_until(
@@ -140,7 +141,7 @@ def upgrade_and_roll_back(machine: Machine, commit: str, version: str) -> list[H
     first.run("etcdctl put kept value")
     first.follow_released("snapshot save")
     for host in hosts:
-        host.install("etcdpy-0.8.0-1", ROOT)
+        host.install("etcdpy-0.9.0-1", ROOT)
         if commit != PREVIOUS:
             host.follow("upgrade", "echo ETCD_MAX")
         host.follow_released("ln -s")

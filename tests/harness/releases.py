@@ -13,7 +13,7 @@ from tests.harness.process import ROOT
 RELEASES = ROOT / "build" / "releases"
 
 #: The previous release, with which mixed clusters and rollbacks are tested.
-PREVIOUS, PREVIOUS_VERSION, PREVIOUS_LEVEL = "6e17725b", "0.7.0", 9
+PREVIOUS, PREVIOUS_VERSION, PREVIOUS_LEVEL = "fcb3fe82", "0.8.0", 9
 
 # Tests run the earlier ones for the data that they write, or for a route that they lack.
 #: The last one that drops large rows from snapshots; it writes format 4.
@@ -28,6 +28,8 @@ WITHOUT_RAW = "b623842a"
 WITHOUT_ROOT_PASSWORD = "1781f1a9"
 #: Version 0.6.0, which has no peer WebSockets; it writes format 9.
 WITHOUT_WEBSOCKETS = "7bc1e174"
+#: Version 0.7.0, which has no `install --restart` and no `package_build`; it writes format 9.
+WITHOUT_RESTART = "6e17725b"
 
 
 def unpack_release(commit: str) -> Path:

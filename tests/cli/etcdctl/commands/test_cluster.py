@@ -20,7 +20,7 @@ from tests.harness.cluster import Cluster
 from tests.harness.deadlines import DEADLINE_S
 from tests.harness.healing import KEYS, HealingCluster, keys_of
 from tests.harness.process import ROOT, Kind, wait_until
-from tests.harness.releases import PREVIOUS, PREVIOUS_VERSION, unpack_release
+from tests.harness.releases import PREVIOUS, PREVIOUS_VERSION, WITHOUT_RESTART, unpack_release
 from tests.harness.top import HOSTILE, make_report, serving
 
 
@@ -210,7 +210,7 @@ def test_a_packages_build_number_is_below_the_table_beside_other_builds(tmp_path
     (package / "etcdpy-package.txt").write_text(f"Package: etcdpy-{__version__}-2b (commit abc)\n")
     with Cluster(Kind.ETCDPY, tmp_path, 3) as members:
         packaged, plain, old = members.members
-        packaged.sources, old.sources = package, unpack_release(PREVIOUS)
+        packaged.sources, old.sources = package, unpack_release(WITHOUT_RESTART)
         members.start()
 
         def reported(member, field):
@@ -227,7 +227,7 @@ def test_a_packages_build_number_is_below_the_table_beside_other_builds(tmp_path
         wait_until(lambda: line in run_on_terminal(words, {})[1], DEADLINE_S, line)
         assert "Package" not in wait_for_status(plain.client_url, "MEMBER")  # in a pipe
         for member in (packaged, old):
-            expect(member, "version", [__version__, __version__, PREVIOUS_VERSION])
+            expect(member, "version", [__version__, __version__, "0.7.0"])
         assert (
             "Package" not in run_on_terminal([*words[:2], f"--endpoints={old.client_url}"], {})[1]
         )
