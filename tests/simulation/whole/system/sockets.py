@@ -8,6 +8,7 @@ import errno
 import os
 import selectors
 import socket
+import struct
 from collections import defaultdict, deque
 
 from tests.simulation.whole.system.kernel import KERNEL, Machine, current_process
@@ -21,6 +22,9 @@ DELAY_S = 2e-4
 RETRANSMIT_S = 0.2
 
 SYN, ACCEPTED, FIN, RESET = "syn", "accepted", "fin", "reset"
+#: Linux's number for TCP_INFO, and its values of `tcpi_state`.
+_TCP_INFO = 11
+_ESTABLISHED, _CLOSE, _CLOSE_WAIT = 1, 7, 8
 
 
 class Link:
@@ -103,6 +107,7 @@ class Socket:
         self._peer: Socket | None = None
         self._backlog: deque[Socket] | None = None
         self._received = bytearray()
+        self._received_s = KERNEL.now  # when data last arrived
         self._unread_bytes = 0  # of what this side has sent
         self._error = 0
         self._is_connected = self._has_ended = self._is_closed = False
@@ -131,10 +136,23 @@ class Socket:
     def gettimeout(self) -> float:
         return 0.0
 
-    def getsockopt(self, _level, name, size=None) -> int:
+    def getsockopt(self, level, name, size=None) -> int | bytes:
+        if (level, name) == (socket.IPPROTO_TCP, _TCP_INFO):
+            return self._pack_tcp_info()[:size]
         if size is not None:
             raise _error(errno.ENOPROTOOPT)
         return self._error if name == socket.SO_ERROR else 0
+
+    def _pack_tcp_info(self) -> bytes:
+        """Return `struct tcp_info` with only `tcpi_state` and `tcpi_last_data_recv` filled in."""
+        if self._error:
+            state = _CLOSE
+        elif self._has_ended:
+            state = _CLOSE_WAIT
+        else:
+            state = _ESTABLISHED
+        silent_ms = int(1000 * (KERNEL.now - self._received_s))
+        return struct.pack("B51xI", state, silent_ms)
 
     def getsockname(self):
         return self.local
@@ -258,6 +276,7 @@ class Socket:
     def _receive(self, segment: bytes | str) -> None:
         if isinstance(segment, bytes):
             self._received += segment
+            self._received_s = KERNEL.now
         self._is_connected |= segment == ACCEPTED
         self._has_ended |= segment == FIN
         if segment == RESET:
