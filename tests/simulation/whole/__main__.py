@@ -1,10 +1,11 @@
 """Runs whole members in the simulator.
 
-python -m tests.simulation.whole --seeds 1000          seeds 0 to 999
+python -m tests.simulation.whole --seeds 1000          seeds 0 to 999, each with its failovers
 python -m tests.simulation.whole --seeds 200 --clocks  the first 200 seeds with clock faults
 python -m tests.simulation.whole --time 600            as many seeds as fit into ten minutes
 python -m tests.simulation.whole --enumerate           every state and start order of three members
 python -m tests.simulation.whole 42 --trace            one seed, with the logs of all members
+python -m tests.simulation.whole failover-42           the failovers of one seed
 python -m tests.simulation.whole join:empty,damaged    one case of the enumeration
 python -m tests.simulation.whole MODULE.FUNCTION       one scenario of the package `directed`
 """
@@ -15,7 +16,8 @@ import random
 import sys
 import tempfile
 from collections import Counter
-from itertools import chain, count, islice, takewhile, zip_longest
+from collections.abc import Iterable, Iterator
+from itertools import count, islice, takewhile, zip_longest
 from pathlib import Path
 from time import perf_counter
 
@@ -62,6 +64,7 @@ def _parse_arguments() -> argparse.Namespace:
     parser.add_argument("--first", type=int, default=0, help="the first of them")
     parser.add_argument("--clocks", action="store_true", help="only seeds with clock faults")
     parser.add_argument("--lasting", action="store_true", help="faults that last ten minutes")
+    parser.add_argument("--failovers", action="store_true", help="only the seeds' failovers")
     parser.add_argument("--enumerate", action="store_true", help="run the cases, between seeds")
     parser.add_argument("--time", type=float, default=float("inf"), help="start no run after it")
     parser.add_argument("--processes", type=int, default=1, help="how many runs at a time")
@@ -84,18 +87,32 @@ def _list_names(options: argparse.Namespace):
         seeds = islice(seeds, options.seeds or (0 if cases else 20))
     if options.lasting:
         return (f"lasting-{seed}" for seed in seeds)
-    return filter(None, chain.from_iterable(zip_longest(map(str, seeds), cases)))
+    if options.failovers:
+        return (f"failover-{seed}" for seed in seeds)
+    return _interleave(seeds, cases)
+
+
+def _interleave(seeds: Iterable[int], cases: list[str]) -> Iterator[str]:
+    for seed, case in zip_longest(seeds, cases):
+        if seed is not None:
+            yield str(seed)
+            yield f"failover-{seed}"
+        if case is not None:
+            yield case
 
 
 def _report(results: list[runner.Result], took_s: float) -> None:
     counts = sum((Counter(result.counts) for result in results), Counter())
     failed = [result.name for result in results if result.violation]
     seed_count = sum(result.name.removeprefix("lasting-").isdigit() for result in results)
+    failover_count = sum(result.name.startswith("failover-") for result in results)
+    case_count = len(results) - seed_count - failover_count
     virtual_s, cpu_s = (sum(getattr(one, f) for one in results) for f in ("virtual_s", "cpu_s"))
     print(", ".join(f"{act}: {number}" for act, number in sorted(counts.items())))
     print(
-        f"{seed_count} seeds, {len(results) - seed_count} cases, {len(failed)} failures in"
-        f" {took_s:.0f} s; {virtual_s:.0f} virtual seconds in {cpu_s:.0f} s of CPU time"
+        f"{seed_count} seeds, {case_count} cases, {failover_count} runs of failovers,"
+        f" {len(failed)} failures in {took_s:.0f} s;"
+        f" {virtual_s:.0f} virtual seconds in {cpu_s:.0f} s of CPU time"
     )
     if failed:
         print(f"repeat: python -m {__package__} --trace", *failed)

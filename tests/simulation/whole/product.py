@@ -118,6 +118,39 @@ def pace_root_password(before_start, before_proposal) -> None:
     pace("_propose_v2", lambda _: before_proposal())
 
 
+def intercept_messages(plan_deliveries) -> None:
+    """Drop, delay or duplicate the Raft messages that members receive. None may have started yet.
+
+    `plan_deliveries` gets the receiving machine and a message, and returns the delay of each copy.
+    """
+    from etcdpy.consensus.driver import Driver
+
+    step = Driver.step
+
+    def intercepted_step(driver, message) -> None:
+        for delay_s in plan_deliveries(current_process().machine, message):
+            if delay_s:
+                asyncio.get_running_loop().call_later(delay_s, step, driver, message)
+            else:
+                step(driver, message)
+
+    Driver.step = intercepted_step
+
+
+def disable_resending(machines) -> None:
+    """Let the members on these machines treat proposals as release 0.8 does, from their start."""
+    from etcdpy.cluster.apply.applier import EntryApplier
+    from etcdpy.consensus.messages import Message
+
+    make_policy, is_confined = EntryApplier.resend_policy, Message.is_confined.fget
+
+    def is_old() -> bool:
+        return current_process().machine in machines
+
+    EntryApplier.resend_policy = lambda *arguments: None if is_old() else make_policy(*arguments)
+    Message.is_confined = property(lambda message: is_confined(message) and not is_old())
+
+
 def shorten_history(event_count: int) -> None:
     """Let the v2 history keep fewer events. No member may have started yet."""
     import_module("etcdpy.tree.history").EVENTS_MAX = event_count

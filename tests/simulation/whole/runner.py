@@ -15,7 +15,16 @@ from pathlib import Path
 from time import process_time
 from typing import NamedTuple
 
-from tests.simulation.whole import directed, lasting, past, product, scenarios, stalls, v2_clients
+from tests.simulation.whole import (
+    directed,
+    failovers,
+    lasting,
+    past,
+    product,
+    scenarios,
+    stalls,
+    v2_clients,
+)
 from tests.simulation.whole.system import install
 from tests.simulation.whole.system.kernel import BOOT_S, KERNEL, Machine, Process
 from tests.simulation.whole.violation import ViolationError, fail
@@ -105,6 +114,8 @@ def _run(name: str, is_traced: bool) -> Result:
         if name.isdigit():
             os.environ.setdefault("ETCDPY_PEER_WEBSOCKET", "false" if seed % 5 == 4 else "")
             scenario = _find_kind(seed).run_seed(seed)
+        elif name.startswith("failover-"):
+            scenario = failovers.run_seed(int(name.removeprefix("failover-")))
         elif name.startswith("lasting-"):
             scenario = lasting.run_seed(int(name.removeprefix("lasting-")))
         else:

@@ -75,6 +75,68 @@ AFTER_DEFECTS = {
     "do not reach the last state": "waiting.ChangeWait.wake = lambda _: None",
     "but the state was": "listing_body.SharedBodies._is_outdated = lambda *_: False",
 }
+#: The modules that the defects of resending change.
+RESENDING = """
+from types import SimpleNamespace
+from etcdpy.base.system import tcp_options
+from etcdpy.cluster.apply.applier import EntryApplier
+from etcdpy.consensus import messages, proposals, replication, resending
+from etcdpy.http.http1.connection import Connection
+"""
+#: A member learns of a client's half-close only from the kernel.
+UNREAD_EOF = "Connection.has_input_ended = lambda _: False"
+#: As on macOS, and for a Unix socket.
+NO_TCP_INFO = "tcp_options.is_closed_by_peer = lambda *_: False"
+#: Failovers of three members: plain ones, those with snapshots and duplicated messages, and those
+#: beside release 0.8, whose leader queues a forward only in some of its transfers.
+PLAIN_FAILOVERS = ("failover-9",)
+SNAPSHOT_FAILOVERS = ("failover-10",)
+MIXED_FAILOVERS = ("failover-0", "failover-3", "failover-12", "failover-14")
+#: The runs, the violation and the code of each defect of resending.
+RESENDING_DEFECTS = {
+    "no resend": (
+        PLAIN_FAILOVERS,
+        "has failed at a surviving member",
+        "resending.requeue_lost = resending.forget_all",
+    ),
+    "no proof of loss": (
+        PLAIN_FAILOVERS,
+        "was applied 2 times",
+        "resending.has_lost = resending.is_holding",
+    ),
+    "confined to an old leader": (
+        MIXED_FAILOVERS,
+        "was applied 2 times",
+        "messages.Message.promises_confinement = True",
+    ),
+    "no hold": (
+        PLAIN_FAILOVERS,
+        "applied out of order",
+        "holds, remember = resending.is_holding, resending.remember\n"
+        "resending.remember = lambda state, *rest: not holds(state) and remember(state, *rest)\n"
+        "resending.is_holding = resending.has_lost",
+    ),
+    "departed client": (
+        PLAIN_FAILOVERS,
+        "was applied after its client gave up",
+        "EntryApplier._is_awaited = lambda *_: True",
+    ),
+    "unnoticed half-close": (
+        PLAIN_FAILOVERS,
+        "half_close_v2 at m. was applied after",
+        f"{UNREAD_EOF}; {NO_TCP_INFO}",
+    ),
+    "resend after a snapshot": (
+        SNAPSHOT_FAILOVERS,
+        "was applied 2 times",
+        "replication.resending = SimpleNamespace(forget_all=lambda _: None)",
+    ),
+    "duplicated forward": (
+        SNAPSHOT_FAILOVERS,
+        "was applied 2 times",
+        "proposals.FORWARDS_ACCEPTED_MAX = 0",
+    ),
+}
 #: A seed with v2 clients, a short history and a long pause.
 V2_SEED = "7203"
 #: A seed whose history of five events is shorter than the pauses of its watchers.
@@ -199,3 +261,20 @@ def test_the_checker_notices_a_member_that_serves_before_it_has_a_password():
 def test_the_checker_notices_a_lock_that_no_client_gets():
     run = simulate(STALLS_SEED, program=("-c", BROKEN.format(DEAF)))
     assert "does not get /lock after the faults" in run.stdout, run
+
+
+@pytest.mark.parametrize("defect", RESENDING_DEFECTS)
+def test_the_checker_notices_a_broken_rule_of_resending(defect):
+    names, violation, code = RESENDING_DEFECTS[defect]
+    run = simulate(*names, program=("-c", BROKEN.format(RESENDING + code)))
+    assert re.search(violation, run.stdout), run
+
+
+@pytest.mark.parametrize("name", [*PLAIN_FAILOVERS, *SNAPSHOT_FAILOVERS, *MIXED_FAILOVERS])
+def test_writes_survive_a_failover_exactly_once(name):
+    assert not find_violation(name), f"repeat: python -m tests.simulation.whole --trace {name}"
+
+
+def test_the_state_of_its_socket_shows_that_a_client_has_left():
+    run = simulate(*PLAIN_FAILOVERS, program=("-c", BROKEN.format(RESENDING + UNREAD_EOF)))
+    assert run.returncode == 0, run
