@@ -9,7 +9,7 @@ from random import Random
 
 from etcdpy.base.levels import LATEST, V3_ENGINE
 from tests.simulation.network import LinkFaults
-from tests.simulation.plan import Act, Action, EngineSizes, Plan, draw_plan
+from tests.simulation.plan import Act, Action, EngineSizes, Plan, draw_action, draw_plan
 from tests.simulation.rollbacks import rolled_back_disks
 from tests.simulation.scheduler import MS, US
 
@@ -199,8 +199,44 @@ def busy_engine(seed: int) -> Plan:
     return Plan(seed, profile, tuple(actions))
 
 
+#: The weights of the actions in `changing_leaders`.
+_LEADER_WEIGHTS = {Act.SET: 60, Act.PUT: 30, Act.TRANSFER: 8, Act.CUT: 4, Act.ONE_WAY: 2}
+
+
+def changing_leaders(seed: int) -> Plan:
+    """Move the leader again and again under load, while links fail and followers fall behind.
+
+    In an odd seed, half of the members run a release that does not resend.
+    """
+    random = Random(f"{seed}/leaders")
+    profile = replace(
+        draw_plan(seed, 1, 3).profile,
+        groups=(),
+        faults=LinkFaults(500 * US, 2 * MS, loss=0.02, duplication=0.05),
+        election_ticks=4,
+        heartbeat_ticks=1,
+        sync_min=200 * US,
+        sync_max=2 * MS,
+        snapshot_count=20,
+        tail_count=5,
+        key_count=8,
+        turns_max=0,
+        founding_level=LATEST,
+        level_max=LATEST,
+        slice_keys=500,
+        old_release_share=0.5 * (seed % 2),
+    )
+    acts = random.choices(list(_LEADER_WEIGHTS), list(_LEADER_WEIGHTS.values()), k=400)
+    actions = [
+        draw_action(random, act, (400 + 2 * number) * MS, profile)
+        for number, act in enumerate(acts)
+    ]
+    return Plan(seed, profile, tuple(actions))
+
+
 DIRECTED: tuple[Callable[[int], Plan], ...] = (
     busy_engine,
+    changing_leaders,
     deposed_leader_with_learners,
     leases_of_a_stuck_leader,
     rolled_back_disks,

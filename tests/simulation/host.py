@@ -1,10 +1,11 @@
 """The interface between a simulated member and its world, and the future for its results."""
 
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, Generic, Protocol, TypeVar
+from typing import TYPE_CHECKING, Generic, NamedTuple, Protocol, TypeVar
 
 from etcdpy.base.errors import EtcdError, FatalError
 from etcdpy.consensus.messages import Entry, Message, SnapshotRequest, SoftState
+from etcdpy.consensus.pump import Action
 from etcdpy.tree.event import Event
 from tests.simulation.plan import Profile
 from tests.simulation.scheduler import Scheduler
@@ -40,6 +41,17 @@ class Promise(Generic[R]):
         self._on_done(None if error.code >= 300 else error)
 
 
+class WaitingClient(NamedTuple):
+    """A `ClientRequest`. Its outcome is still recorded and checked after the client has left."""
+
+    scheduler: Scheduler
+    gives_up_at: int
+
+    def is_awaited(self) -> bool:
+        """Return whether the client has not given up yet."""
+        return self.scheduler.now < self.gives_up_at
+
+
 class Host(Protocol):
     """The services that a member needs from the world, and the hooks that report its actions."""
 
@@ -54,6 +66,14 @@ class Host(Protocol):
 
     def send_snapshot(self, member: "SimulatedMember", request: SnapshotRequest) -> None:
         """Start streaming the newest snapshot. A `SnapshotReport` follows."""
+
+    def registered(
+        self, member: "SimulatedMember", data: bytes, client: WaitingClient | None, deadline: int
+    ) -> None:
+        """Record a proposal whose result is expected."""
+
+    def began_batch(self, member: "SimulatedMember", actions: Sequence[Action]) -> None:
+        """Check the actions of a batch, before any of them runs."""
 
     def stepped(self, member: "SimulatedMember") -> None:
         """Check a member whose core has just been stepped."""

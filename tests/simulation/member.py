@@ -28,6 +28,7 @@ from etcdpy.consensus.messages import (
     EntriesRequest,
     Entry,
     Message,
+    MessageKind,
     Role,
     SnapshotMeta,
     SnapshotRequest,
@@ -61,7 +62,7 @@ from tests.cluster.apply import ledger
 from tests.cluster.apply.ledger import Ledger, Note
 from tests.simulation.disk import CLUSTER_ID, Sent, restorers_of
 from tests.simulation.engine.member import SimulatedEngine
-from tests.simulation.host import Host, Outcome, Promise
+from tests.simulation.host import Host, Outcome, Promise, WaitingClient
 from tests.simulation.plan import Profile
 from tests.simulation.scheduler import MS, SECOND
 from tests.simulation.snapshots import SimulatedSnapshotter, format_name
@@ -74,6 +75,7 @@ from tests.store.simulated_files import SimulatedCrash
 LEFT_BEHIND = "the feature level is raised only when every member supports it"
 
 CLIENT_TIMEOUT = 2 * SECOND  # virtual time; several election timeouts
+IMPATIENT_SHARE = 0.2  # of the clients; they give up within two election timeouts
 EPOCH_NS = 1_700_000_000 * SECOND  # the simulated wall clock at the start
 PENDING_MAX = 1 << 16  # more proposals than any run has
 SYNC_TICKS = 25  # half a second of the profile's ticks
@@ -100,6 +102,7 @@ class SimulatedMember:
         random: Random,
         clock_skew: int,
         knows: int = LATEST,
+        is_old_release: bool = False,
     ) -> None:
         """Run on an opened store."""
         self.id = member_id = start.member_id
@@ -111,7 +114,9 @@ class SimulatedMember:
         self.disk_slowness = 1
         self.sessions: dict[int, Session] = {}  # the watch sessions that are connected here
         self.knows = knows  # the feature level of its release
+        self.is_old_release = is_old_release  # like 0.8, it neither resends nor confines writes
         self._host = host
+        self._patience = Random(f"{member_id}/{boot}/patience")
         self._random = random
         self._clock_skew = clock_skew
         profile = host.profile
@@ -124,6 +129,7 @@ class SimulatedMember:
         )
         self.engine = SimulatedEngine(host, self, loop, random)
         self._init_state(start, boot)
+        resend_policy = self.applier.resend_policy(lambda: host.scheduler.now / SECOND)
         config = RaftConfig(
             member_id,
             election_ticks=profile.election_ticks,
@@ -131,10 +137,12 @@ class SimulatedMember:
             append_bytes_max=profile.append_bytes_max,
             inflight_count_max=profile.inflight_count_max,
             apply_count_max=profile.apply_count_max,
+            queued_ticks_max=CLIENT_TIMEOUT // profile.tick,
             removed=stored_membership.removed_ids(self.tree),
             term_starts=start.states.get(term_rows.NUMBER, ()),
             quarantine=find_quarantine(self.data_dir),
             first_entry=self.applier.first_entry,
+            resend_policy=None if is_old_release else resend_policy,
         )
         start.states.clear()  # or they would stay in memory after a snapshot has replaced them
         self.core = Raft(config, self.storage, random)
@@ -233,6 +241,8 @@ class SimulatedMember:
 
     def receive(self, message: Message) -> None:
         """Queue a message from a peer."""
+        if self.is_old_release and message.kind is MessageKind.PROPOSE:
+            message = message._replace(hint=0)  # that release ignores `is_confined`
         self._messages.append(message)
         self._wake(is_rare=False)
 
@@ -246,29 +256,47 @@ class SimulatedMember:
         self._unreachable.append(member_id)
         self._wake()
 
-    def propose(self, command: Command, on_done: Callable[[Outcome], None]) -> None:
-        """Replicate a client's command."""
-        self._propose(TREE, command, encode(command), Promise(on_done))
+    def propose(
+        self, command: Command, on_done: Callable[[Outcome], None], *, is_patient: bool = False
+    ) -> bytes:
+        """Replicate a client's command, and return its entry data."""
+        client = self._new_client(is_patient=is_patient)
+        return self._propose(TREE, command, encode(command), Promise(on_done), client)
 
     def write_service_message(
         self, note: Note, on_done: Callable[[int | EtcdError | None], None]
     ) -> None:
         """Replicate a command for the ledger."""
-        self._propose(ledger.NUMBER, note, ledger.encode(note), Promise(on_done))
+        self._propose(
+            ledger.NUMBER, note, ledger.encode(note), Promise(on_done), self._new_client()
+        )
 
     def send_service_message(self, to: int, note: bytes) -> bool:
         """Send a message to another member's services, and return whether it was sent."""
         return self._host.send_service_message(self, to, note)
 
-    def propose_v3(self, command: KeysCommand, waiter: Waiter) -> None:
+    def propose_v3(self, command: KeysCommand, waiter: Waiter, *, has_client: bool = True) -> None:
         """Replicate a command for the v3 store."""
-        self._propose(KEYS, command, command.encode(), waiter)
+        client = self._new_client() if has_client else None
+        self._propose(KEYS, command, command.encode(), waiter, client)
 
-    def _propose(self, machine: int, command: Any, data: bytes, promise: Waiter) -> None:
-        deadline_s = (self._host.scheduler.now + CLIENT_TIMEOUT) / SECOND
-        entry = self.applier.register(machine, command, data, promise, deadline_s)
+    def _new_client(self, *, is_patient: bool = False) -> WaitingClient:
+        scheduler = self._host.scheduler
+        profile = self._host.profile
+        patience = 2 * CLIENT_TIMEOUT
+        if not is_patient and self._patience.random() < IMPATIENT_SHARE:
+            patience = int(self._patience.random() ** 2 * 2 * profile.election_ticks * profile.tick)
+        return WaitingClient(scheduler, scheduler.now + patience)
+
+    def _propose(
+        self, machine: int, command: Any, data: bytes, promise: Waiter, client: WaitingClient | None
+    ) -> bytes:
+        deadline = self._host.scheduler.now + CLIENT_TIMEOUT
+        entry = self.applier.register(machine, command, data, promise, deadline / SECOND, client)
+        self._host.registered(self, entry, client, deadline)
         self._proposals.append(entry)
         self._wake()
+        return entry
 
     def propose_without_result(self, command: Command) -> None:
         """Replicate a command that no client waits for."""
@@ -413,6 +441,7 @@ class SimulatedMember:
         self._actions = self.pump.begin(self._take_batch())
         self._position = 0
         self._host.stepped(self)
+        self._host.began_batch(self, self._actions)
 
     def _take_batch(self) -> Batch:
         messages, has_ticked = self._messages, self._has_ticked

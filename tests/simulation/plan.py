@@ -210,6 +210,7 @@ class Profile:
     level_max: int = LATEST  # the feature level of the release that restarted and new members run
     engine: EngineSizes = _ENGINE_SIZES
     age: Age | None = None  # None: the founders start with empty disks
+    old_release_share: float = 0.0  # of the boots; that release does not resend writes
 
 
 class Plan(NamedTuple):
@@ -233,6 +234,8 @@ def draw_plan(seed: int, action_count: int = ACTIONS_MIN, voter_count: int = 0) 
     turns_max = apart.choice((0, 0, 1, 4, 40))
     profile = replace(profile, turns_max=turns_max, founding_level=apart.choice((LEVEL_V2, LATEST)))
     profile = replace(profile, memory_bytes=apart.choice((0, 1_000, 10_000, 1 << 26)))
+    old_release_share = Random(f"{seed}/releases").choice((0.0, 0.2, 0.5))
+    profile = replace(profile, old_release_share=old_release_share)
     gap = random.choice((1, 2, 4, 8)) * MS
     now = 0
     actions: list[Action] = []

@@ -20,6 +20,7 @@ from tests.simulation.acts import carry_out
 from tests.simulation.agreement import MACHINE_SAFETY
 from tests.simulation.ending import restart_and_restore
 from tests.simulation.engine.limits import replacements
+from tests.simulation.failover import fail_over
 from tests.simulation.host import Outcome
 from tests.simulation.linearizability import Undecided, check_indexes, check_key
 from tests.simulation.member import SimulatedMember
@@ -116,8 +117,10 @@ def _has_quorum(world: World) -> bool:
 
 
 def _finish(world: World) -> None:
-    """Heal, and wait until every member has all committed entries and can write."""
+    """Heal, replace the leader, and wait until every member has all entries and can write."""
     world.heal()
+    _converge(world, set())
+    fail_over(world)
     acknowledged: set[int] = set()
     _converge(world, acknowledged)
     while not _is_leader_kept(world):

@@ -10,7 +10,9 @@ import pytest
 from etcdpy.base.errors import ContentError, FatalError
 from tests.harness.batching import sampled
 from tests.mvcc import sized_histories
-from tests.simulation.directed import busy_engine
+from tests.simulation.agreement import APPLIED_ONCE
+from tests.simulation.directed import busy_engine, changing_leaders
+from tests.simulation.failover import NO_FAILED_WRITE
 from tests.simulation.mutants.harness import MUTANTS, sabotaged
 from tests.simulation.mutants.hunt import (
     ADMISSION_TESTS,
@@ -22,6 +24,7 @@ from tests.simulation.mutants.hunt import (
     failing_transcripts,
 )
 from tests.simulation.plan import SMALL_BLOCK_BYTES, SMALL_PADDING, draw_plan
+from tests.simulation.resends import IN_ORDER, ONLY_AWAITED, RESENT
 from tests.simulation.run import run
 
 LARGE_ROW = "snapshot drops the first of its last rows if it fills a block"
@@ -97,6 +100,19 @@ BY_HISTORY = (
 )
 HISTORIES = 50
 
+#: Mutants of resending, by the check that must catch them.
+BY_RESEND_CHECK = {
+    APPLIED_ONCE: (
+        "deposed leader passes confined writes on",
+        "write confined without the leader's promise",
+        "write resent after a snapshot",
+        "write resent before an entry of a later term is committed",
+    ),
+    IN_ORDER: ("overtaken write resent", "resent writes follow the new ones"),
+    ONLY_AWAITED: ("write resent for a client that has left",),
+    RESENT: ("no write is resent", "new writes are not held while earlier ones are unsettled"),
+}
+
 
 def test_there_are_enough_mutants() -> None:
     assert sum(not mutant.is_v3 for mutant in all_mutants()) >= 20
@@ -117,6 +133,22 @@ def test_each_mutant_still_applies() -> None:
 def test_the_simulator_catches_the_mutant(name: str) -> None:
     with sabotaged(MUTANTS[name]):
         assert any(run(draw_plan(seed, HUNT_ACTIONS)).violation for seed in range(QUICK_SEEDS))
+
+
+@pytest.mark.parametrize(
+    ("name", "invariant"),
+    [(name, invariant) for invariant, names in BY_RESEND_CHECK.items() for name in names],
+)
+def test_the_intended_check_catches_a_defect_in_resending(name: str, invariant: str) -> None:
+    violations = (run(changing_leaders(seed)).violation for seed in range(QUICK_SEEDS))
+    with sabotaged(MUTANTS[name]):
+        assert invariant in (violation.invariant for violation in violations if violation)
+
+
+def test_the_calm_failover_catches_a_write_that_is_never_given_to_a_leader() -> None:
+    violations = (run(changing_leaders(seed), ()).violation for seed in range(QUICK_SEEDS))
+    with sabotaged(MUTANTS["held writes are dropped at a resend"]):
+        assert NO_FAILED_WRITE in (violation.invariant for violation in violations if violation)
 
 
 @pytest.mark.parametrize("name", sampled(BY_TRANSCRIPT, 4))

@@ -20,6 +20,7 @@ from etcdpy.consensus.messages import (
     SnapshotRequest,
     SoftState,
 )
+from etcdpy.consensus.pump import Action
 from etcdpy.server.bootstrap.bootstrap import InitialState
 from etcdpy.store.damage import RepairKind
 from etcdpy.store.findings import SnapshotSkipped, find_repair_kind
@@ -27,12 +28,14 @@ from etcdpy.tree.stored_membership import Member, list_members
 from tests.simulation.agreement import Agreement
 from tests.simulation.clients import Clients
 from tests.simulation.disk import Sent, open_store, read_snapshot, receive_snapshot
+from tests.simulation.host import WaitingClient
 from tests.simulation.invariants import InvariantChecker
 from tests.simulation.machine import Machine
 from tests.simulation.member import SimulatedMember
 from tests.simulation.network import LinkFaults, Network
 from tests.simulation.notes import Notes
 from tests.simulation.plan import SLOT_COUNT, Plan
+from tests.simulation.resends import ResendChecker
 from tests.simulation.scheduler import MS, SECOND, US, Scheduler
 from tests.simulation.snapshots import format_name
 from tests.simulation.trace import Trace
@@ -66,6 +69,7 @@ class World:
             self.scheduler, self.agreement.keys, self.watching, plan.profile
         )
         self.checker = InvariantChecker(self.alive, self.agreement)
+        self.resends = ResendChecker(self)
         self.lost_ids = self.checker.lost_ids  # members that a wipe has stopped for good
         self.may_be_stuck = False  # so many disks are lost that there may be no quorum
         self._store_ids: dict[int, bytes] = {}  # by member ID: the store that has taken part
@@ -212,6 +216,7 @@ class World:
             raise Violation(UNCHANGED, f"{machine.member_id} changed {changed}")
 
     def _run_member(self, machine: Machine, start: InitialState) -> None:
+        release = Random(f"{self.plan.seed}/release/{machine.member_id}/{machine.boot}")
         member = SimulatedMember(
             self,
             start,
@@ -219,6 +224,7 @@ class World:
             random=Random(f"{self.plan.seed}/boot/{machine.member_id}/{machine.boot}"),
             clock_skew=machine.clock_skew,
             knows=machine.knows,
+            is_old_release=release.random() < self.profile.old_release_share,
         )
         self.note(f"boot {member.id} at {member.applied}")
         machine.member = member
@@ -391,6 +397,8 @@ class World:
             f"{self.scheduler.now} {int(kind)} {sender} {to} {term} {index} {log_term} {commit} "
             f"{len(entries)} {is_rejected}"
         )
+        if kind is MessageKind.PROPOSE:
+            self.resends.delivered(message)
         member.receive(message)
 
     def _lost(self, message: Message) -> None:
@@ -469,6 +477,14 @@ class World:
         self.end(machine, is_power_lost=pending_crash.is_power_lost, is_in_write=False)
         self.boot_later(machine, pending_crash.duration)
 
+    def registered(
+        self, member: SimulatedMember, data: bytes, client: WaitingClient | None, deadline: int
+    ) -> None:
+        self.resends.proposed(member, data, client, deadline)
+
+    def began_batch(self, member: SimulatedMember, actions: Sequence[Action]) -> None:
+        self.resends.began_batch(member, actions)
+
     def stepped(self, member: SimulatedMember) -> None:
         self.checker.stepped(member)
 
@@ -500,6 +516,7 @@ class World:
 
     def applied(self, member: SimulatedMember, entries: Sequence[Entry]) -> None:
         self.agreement.applied(member, entries)
+        self.resends.applied(member, entries)
 
     def conf_applied(self, member: SimulatedMember, index: int) -> None:
         self.note(f"conf {member.id} {index} {member.core.state.voters}")

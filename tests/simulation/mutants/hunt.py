@@ -13,7 +13,7 @@ import pytest
 from etcdpy.consensus.core import Raft, Ready
 from tests.consensus.transcript import Case, Stage, parse
 from tests.mvcc import twins
-from tests.simulation.directed import DIRECTED
+from tests.simulation.directed import DIRECTED, changing_leaders
 from tests.simulation.mutants import (
     admission,
     elections,
@@ -23,6 +23,7 @@ from tests.simulation.mutants import (
     log_conflicts,
     replication,
     requests,
+    resending,
     store,
     watches,
 )
@@ -40,6 +41,7 @@ SOURCES = (
     replication,
     log_conflicts,
     requests,
+    resending,
     store,
     keys,
     watches,
@@ -50,7 +52,7 @@ SOURCES = (
 #: Actions per seed. Many short runs find more than a few long ones.
 HUNT_ACTIONS = 600
 #: By the module of a mutant: the plans that can reveal it, if they are not the usual ones.
-PLANS = {log_conflicts.__name__: rolled_back_disks}
+PLANS = {log_conflicts.__name__: rolled_back_disks, resending.__name__: changing_leaders}
 #: The directed plans run once after this many seeds of the other plans.
 DIRECTED_PERIOD = 8
 #: The seed after which `SINGLE_TESTS` run. The first few seeds catch most mutants.

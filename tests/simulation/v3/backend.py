@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from etcdpy.base.levels import LEVEL_V3
 from etcdpy.base.reported_version import ReportedVersion
-from etcdpy.cluster.apply.applier import ResultReceiver
+from etcdpy.cluster.apply.applier import ClientRequest, ResultReceiver
 from etcdpy.cluster.peers.services import ServiceTable
 from etcdpy.consensus.status import Status
 from etcdpy.http.overload.response_memory import ResponseMemory
@@ -64,11 +64,13 @@ class MemberBackend:
     def is_learner(self) -> bool:
         return self.member_id in self._member.core.state.learners
 
-    def propose(self, command: Command, waiter: ResultReceiver, request=None) -> None:
-        self._member.propose_v3(command, waiter)
+    def propose(
+        self, command: Command, waiter: ResultReceiver, request: ClientRequest | None = None
+    ) -> None:
+        self._member.propose_v3(command, waiter, has_client=request is not None)
 
     def propose_internal(self, command: Command) -> None:
-        self._member.propose_v3(command, Promise(lambda _: None))
+        self._member.propose_v3(command, Promise(lambda _: None), has_client=False)
         self.on_internal_command(command)
 
     def linearize(self, waiter: ResultReceiver) -> None:
