@@ -18,6 +18,7 @@ Configuration changes take the same path, and `membership` decides when one may 
 
 from collections import OrderedDict, deque
 from collections.abc import Callable, Sequence
+from functools import partial
 
 from etcdpy.consensus import membership, replication, resending
 from etcdpy.consensus.messages import (
@@ -77,7 +78,7 @@ def _may_append(state: State) -> bool:
 def tick(state: State) -> None:
     """Drop the proposals that have been queued for too long."""
     state.ticks += 1
-    resending.expire(state)
+    resending.tick(state)
     for queue in (state.queued, state.queued_changes):
         while queue and queue[0].until_tick <= state.ticks:
             state.queued_bytes -= len(queue.popleft().data)
@@ -87,9 +88,13 @@ def tick(state: State) -> None:
 def withdraw(state: State, is_withdrawn: Callable[[bytes], bool]) -> None:
     """Drop the queued proposals whose data matches, and never resend any that match."""
     resending.withdraw(state, is_withdrawn)
+    _drop_queued(state, lambda proposal: is_withdrawn(proposal.data))
+
+
+def _drop_queued(state: State, is_dropped: Callable[[QueuedProposal], bool]) -> None:
     kept: deque[QueuedProposal] = deque()
     for proposal in state.queued:
-        if is_withdrawn(proposal.data):
+        if is_dropped(proposal):
             state.queued_bytes -= len(proposal.data)
             state.counters.proposals_dropped += 1
         else:
@@ -125,6 +130,9 @@ def flush(state: State) -> None:
     """Append the queued proposals or forward them to the leader. Called once per batch."""
     if not is_flush_due(state):
         return
+    if state.long_held_before_tick:
+        _drop_queued(state, partial(resending.is_abandoned_in_hold, state))
+        state.long_held_before_tick = 0
     if state.unsettled and resending.has_lost(state):
         resending.requeue_lost(state)
     if state.is_leader:

@@ -13,16 +13,22 @@ The rules:
   could undo a write that the client has made since.
 - A member's proposals keep their order. New ones wait while any of an earlier term is unsettled,
   and a proposal that a later one has overtaken is not sent again.
+- That hold takes one commit, but can last for seconds on a member that lags. After a long hold, a
+  client's proposal is therefore only sent if that client is still waiting.
 - A received snapshot may contain the unsettled proposals, so none of them is sent again.
 
-Every proposal passes through here, so no function looks at more proposals than it removes, apart
-from `withdraw`, which runs only after a timeout.
+Every proposal passes through here, so only a timeout or a leader change causes a scan of them all.
 """
 
 from collections.abc import Callable, Sequence
+from typing import Final
 
 from etcdpy.consensus.messages import Entry
 from etcdpy.consensus.state import QueuedProposal, State
+
+#: A hold is long from this tick on. The first tick can come at once, and a shorter hold must spare
+#: a client that has half-closed its connection and still expects the response.
+_LONG_HOLD_TICKS: Final = 2
 
 
 def remember(state: State, data: bytes, until_tick: int) -> bool:
@@ -77,8 +83,23 @@ def requeue_lost(state: State) -> None:
     forget_all(state)
 
 
-def expire(state: State) -> None:
-    """Forget the proposals whose proposer has timed out."""
+def is_abandoned_in_hold(state: State, proposal: QueuedProposal) -> bool:
+    """Return whether a queued proposal has waited through a long hold, and its client has left."""
+    policy = state.config.resend_policy
+    if policy is None or proposal.until_tick >= state.long_held_before_tick:
+        return False
+    proposal_id = proposal.data[: policy.id_bytes]
+    return policy.is_resendable(proposal_id) and not policy.is_awaited(proposal_id)
+
+
+def tick(state: State) -> None:
+    """Measure the hold, and forget the proposals whose proposer has timed out."""
+    if is_holding(state) and state.leader_id:
+        state.held_ticks += 1
+    else:
+        state.held_ticks = 0
+    if state.held_ticks >= _LONG_HOLD_TICKS:
+        state.long_held_before_tick = state.ticks + state.config.queued_ticks_max
     while state.unsettled:
         _, until_tick = next(iter(state.unsettled.values()))
         if until_tick > state.ticks:

@@ -233,6 +233,9 @@ class State:
         self.unsettled_bytes = 0
         self.unsettled_term = 0
         self.settled_term = 0  # of the last committed entry that was compared with them
+        self.held_ticks = 0  # for which they have held new proposals back from a known leader
+        # The queued proposals with a lower `until_tick` have waited through a long hold.
+        self.long_held_before_tick = 0
         # Reads that wait for a leader, for its first commit or for a heartbeat round.
         self.reads_waiting: list[ReadRequest] = []
         # read ID -> token for this member's outstanding reads. The IDs start at a random number,

@@ -253,3 +253,31 @@ def test_unsettled_writes_count_against_the_limits_of_the_queue(clients, limit):
     assert cluster[2].state.counters.proposals_dropped == 2
     fail_over(cluster, 3)
     assert applied(cluster[3]) == datas[:3]
+
+
+def hold_a_write(cluster, tick_count):
+    """Let member 2 know the new leader for that long before it gets the leader's first entry."""
+    lose_with_the_leader(cluster, b"2a")
+    campaign(cluster, 3)
+    while cluster[2].state.leader_id != 3:
+        assert cluster.deliver()
+    write(cluster, 2, b"2b", b"internal", b"2c")
+    cluster.tick(2, tick_count)
+    cluster.settle()
+
+
+def test_a_long_hold_does_not_send_a_write_after_its_client_has_left(clients):
+    cluster = start(clients)
+    clients.departed |= {b"2b", b"2d"}
+    hold_a_write(cluster, tick_count=2)
+    write(cluster, 2, b"2d")  # it has not been held
+    cluster.settle()
+    assert applied(cluster[3]) == [b"2a", b"internal", b"2c", b"2d"]
+    assert cluster[2].state.queued_bytes == 0
+
+
+def test_a_short_hold_spares_the_write_of_a_client_that_has_half_closed(clients):
+    cluster = start(clients)
+    clients.departed.add(b"2b")
+    hold_a_write(cluster, tick_count=1)
+    assert applied(cluster[3]) == [b"2a", b"2b", b"internal", b"2c"]

@@ -117,7 +117,7 @@ async def _serve_until_signal(
     grpc, port = complete_services(methods, client_limits(settings), is_proxy=True)
     caller = port.connect()
     if settings.experimental_enable_grpc_logging:
-        grpc = GrpcConfig(logged(grpc.methods, port), grpc.limits)
+        grpc = grpc._replace(methods=logged(grpc.methods, port))
 
     def make_server(served: GrpcConfig | None) -> GrpcProxy:
         return GrpcProxy(

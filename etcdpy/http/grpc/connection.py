@@ -210,7 +210,9 @@ class Connection:
         sender.has_eof = True
         sender.flush()  # the transport may close right after this call
         sender.is_draining = True
-        return not self.info.is_tls and not self._is_ended and sender.has_pending_request
+        if self.info.is_tls or self._server.cancels_at_eof:
+            return False
+        return not self._is_ended and sender.has_pending_request
 
     def connection_lost(self, exc: BaseException | None) -> None:
         """Cancel all calls, and unregister from the server."""

@@ -6,7 +6,6 @@ Only its output differs: what would become frames is passed to the caller as byt
 
 import asyncio
 from collections import deque
-from contextlib import suppress
 from time import perf_counter_ns
 from typing import Final
 
@@ -245,24 +244,17 @@ class LocalStream:
             sender.open_window(WINDOW_MAX - sender.window)
             call.open_window(size)
 
-    async def read_response(self, linger_s: float = 0.0) -> CallResult:
+    async def read_response(self, *, outlives_task: bool = False) -> CallResult:
         """Wait for the response of a unary call.
 
-        Cancelling the task also cancels the call, after it has had `linger_s` more to respond.
+        Cancelling the task also cancels the call, unless it `outlives_task`.
         """
         try:
             message = await self.receive()
             while await self.receive() is not None:
                 pass
         except asyncio.CancelledError:
-            await self._cancel_after(linger_s)
+            if not outlives_task:
+                self.cancel()
             raise
         return CallResult.of(self.status or TIMED_OUT, message)
-
-    async def _cancel_after(self, linger_s: float) -> None:
-        try:
-            if linger_s:
-                with suppress(TimeoutError):
-                    await asyncio.wait_for(self.receive(), linger_s)
-        finally:
-            self.cancel()

@@ -27,7 +27,7 @@ def is_awaited(call: Call) -> bool:
     This does not wait for the sweep that ends a late call, or for the socket's EOF to be read.
     """
     transport = call.sender.transport
-    if call.is_over or transport is None:
+    if call.is_over or transport is None or call.sender.has_eof:
         return False
     timeout_ns = call.head.timeout_ns
     if timeout_ns is not None and perf_counter_ns() - call.began_ns >= timeout_ns:

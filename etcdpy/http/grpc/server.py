@@ -54,6 +54,9 @@ class GrpcConfig(NamedTuple):
 
     methods: dict[bytes, Method]
     limits: GrpcLimits = DEFAULT_GRPC_LIMITS
+    #: A client's EOF cancels its calls. That is a proxy's only way to pass the EOF on to a member,
+    #: which would otherwise resend the writes of a client that has left.
+    cancels_at_eof: bool = False
 
 
 class ConnectionOwner(Protocol):
@@ -120,6 +123,7 @@ class GrpcServer(SenderGroup):
         "_is_stall_check_due",
         "_pinged",
         "_slow_log",
+        "cancels_at_eof",
         "clock",
         "deadlines",
         "has_grpc",
@@ -154,6 +158,7 @@ class GrpcServer(SenderGroup):
         self.serve_http = serve_http
         self.owner = owner
         self.methods = grpc.methods
+        self.cancels_at_eof = grpc.cancels_at_eof
         self.loop = loop
         self.limits = grpc.limits
         self._slow_log = SlowLog(grpc.limits.slow_ns)

@@ -147,7 +147,7 @@ def complete_services(
     port = InProcessServer(methods, limits, running_loop())
     for methods_of in (lock_methods, election_methods):
         port.server.add_methods(methods_of(port, is_proxy=is_proxy))
-    return GrpcConfig(port.server.methods, limits), port
+    return GrpcConfig(port.server.methods, limits, cancels_at_eof=is_proxy), port
 
 
 def _client_routes(config: Config) -> Routes:

@@ -271,6 +271,22 @@ def test_a_write_whose_grpc_client_gave_up_never_takes_effect(scene: Scene) -> N
     check_that_nothing_else_is_applied(scene)
 
 
+@pytest.mark.parametrize("has_proxy", [False, True], ids=["member", "proxy"])
+def test_a_write_whose_grpc_client_closed_its_connection_never_takes_effect(
+    scene: Scene, has_proxy: bool
+) -> None:
+    entrance = scene.start_grpc_proxy() if has_proxy else scene.server
+    scene.client.call("Lease/LeaseGrant", LEASE)
+    freeze(scene.leader)
+    for method, request in make_grpc_writes("close"):
+        with Client(entrance) as leaving:
+            with scene.proposing():
+                leaving.begin(method, request, None)
+            scene.pass_barrier(leaving)  # with unread input, the close would be a reset
+    scene.pass_barrier(scene.connect(entrance))
+    check_that_nothing_else_is_applied(scene)
+
+
 def test_an_unlock_whose_client_has_left_still_releases_the_lock(scene: Scene) -> None:
     scene.client.call("Lease/LeaseGrant", LEASE)
     held_keys: dict[Client, bytes] = {}

@@ -278,3 +278,8 @@ def test_writes_survive_a_failover_exactly_once(name):
 def test_the_state_of_its_socket_shows_that_a_client_has_left():
     run = simulate(*PLAIN_FAILOVERS, program=("-c", BROKEN.format(RESENDING + UNREAD_EOF)))
     assert run.returncode == 0, run
+
+
+def test_an_eof_shows_that_a_client_has_left():
+    run = simulate(*PLAIN_FAILOVERS, program=("-c", BROKEN.format(RESENDING + NO_TCP_INFO)))
+    assert run.returncode == 0, run

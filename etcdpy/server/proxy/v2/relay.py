@@ -83,8 +83,12 @@ class Relay:
             self.end(is_whole=not self._has_heartbeat)
 
     def _report_client_eof(self) -> None:
-        """Keep the member from resending a write whose client may have given up on it."""
-        is_write = self._method not in _SAFE_METHODS
+        """Keep the member from resending a write whose client may have given up on it.
+
+        A call that waits for a lock is left out. etcd would no longer notice that its connection
+        closes, and would grant the lock to a client that has left.
+        """
+        is_write = self._method not in _SAFE_METHODS and not may_wait(self._exchange.head)
         has_ended = self._exchange.connection.has_input_ended()
         if is_write and has_ended and self._is_all_sent and self._connection is not None:
             self._connection.report_client_eof()

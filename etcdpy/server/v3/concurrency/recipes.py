@@ -208,7 +208,12 @@ class InternalClient:
         with closing(_connect(self._port, self._call)) as client:
             stream = client.open(_TXN, metadata=self._take_fields())
             stream.send(request.SerializeToString(), is_last=True)
-            response = await stream.read_response(linger_s=_CLEANUP_TIMEOUT_S)
+            try:
+                response = await stream.read_response(outlives_task=True)
+            except asyncio.CancelledError:
+                with suppress(TimeoutError):
+                    await asyncio.wait_for(stream.read_response(), _CLEANUP_TIMEOUT_S)
+                raise
         return self._parse(response, rpc_pb2.TxnResponse)
 
     async def ensure_lease(self, lease: int) -> int:

@@ -4,6 +4,7 @@ import socket
 
 import pytest
 
+from etcdpy.http.messages.wire import CLIENT_EOF
 from tests.conformance.proxy_responses import shown
 from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import wait_until
@@ -82,3 +83,31 @@ def test_a_watch_whose_head_arrives_late_gets_the_event_that_arrives_with_it() -
 
         response = ask(proxy.port, FUTURE)
         assert response.endswith(b"\r\n\r\n5\r\nevent\r\n5\r\nends\n\r\n0\r\n\r\n")
+
+
+@pytest.mark.parametrize(
+    ("path", "expected"), [(b"/v2/keys/a", CLIENT_EOF), (b"/v3/lock/lock", b"")]
+)
+def test_the_eof_of_a_write_is_passed_on_unless_it_waits_for_a_lock(path, expected) -> None:
+    """After a pipelined byte, etcd no longer notices that a waiter's connection closes."""
+    received = []
+
+    def script(connection: socket.socket) -> None:
+        data = b""
+        while b"\r\n\r\n" not in data:
+            data += connection.recv(4096)
+        wait_until(is_half_closed, DEADLINE_S, "the client sends nothing more")
+        connection.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\nConnection: close\r\n\r\n")
+        while part := connection.recv(4096):
+            data += part
+        received.append(data.partition(b"\r\n\r\n")[2])
+
+    with ScriptedMember(script) as member, ProxyThread([member.url]) as proxy:
+
+        def is_half_closed() -> bool:
+            return proxy.call(lambda: any(c.is_half_closed for c in proxy.server._connections))
+
+        response = ask(proxy.port, b"POST %b HTTP/1.1\r\nHost: x\r\n\r\n" % path)
+        assert response.startswith(b"HTTP/1.1 200")
+        wait_until(lambda: received, DEADLINE_S, "the proxy closes the connection")
+    assert received == [expected]
