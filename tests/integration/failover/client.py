@@ -5,6 +5,7 @@ from typing import Any, Self
 from google.protobuf.message import Message
 
 from etcdpy.pb import rpc_pb2 as rpc
+from etcdpy.pb.snapshot_v2 import V2_AUTHORIZATION
 from tests.conformance.v3.player import messages_of, path_of
 from tests.harness.auth_members import LOGIN, NAME, PASSWORD
 from tests.harness.auth_requests import basic
@@ -81,7 +82,9 @@ class Client:
         self._metadata = [(b"token", token.encode())]
 
     def enable_v3_auth(self) -> None:
-        """Create root, and enable v3 authentication."""
+        """Create root, and enable v3 authentication. With v2's enabled, that takes v2's root."""
+        if "Authorization" in self._headers:
+            self._metadata = [(V2_AUTHORIZATION, self._headers["Authorization"].encode())]
         self.call("Auth/UserAdd", rpc.AuthUserAddRequest(name=NAME, password=PASSWORD))
         self.call("Auth/RoleAdd", rpc.AuthRoleAddRequest(name="root"))
         self.call("Auth/UserGrantRole", rpc.AuthUserGrantRoleRequest(user=NAME, role="root"))
