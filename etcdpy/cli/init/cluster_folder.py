@@ -10,6 +10,7 @@ from etcdpy.base.errors import ConfigError
 from etcdpy.base.manual import MANUAL
 from etcdpy.cli.init import cron, templates, variables
 from etcdpy.cli.init.authority import Authority, create_authority
+from etcdpy.cli.init.backup_directory import render_unit
 from etcdpy.cli.init.files import (
     PREVIOUS,
     PRIVATE,
@@ -137,7 +138,7 @@ def _write_credentials(
 
 
 def _write_settings(own: Path, plan: Plan, shared: Mapping[str, str]) -> list[str]:
-    unit = templates.render_unit(shared.get("ETCD_BACKUP_URL", plan.backup_url))
+    unit = render_unit(shared.get("ETCD_BACKUP_URL", plan.backup_url))
     settings, unshared = (templates.render_settings(plan, own.name, one) for one in (shared, {}))
     return [
         *update_file(own / "etcdpy.service", unit, own, PUBLIC),

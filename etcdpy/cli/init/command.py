@@ -15,10 +15,11 @@ from etcdpy.cli.common.command import Command, Invocation
 from etcdpy.cli.common.flags import Flag
 from etcdpy.cli.init import shared_settings, variables
 from etcdpy.cli.init.addresses import CLIENT_PORT, is_loopback, parse_addresses, url_of
+from etcdpy.cli.init.backup_directory import find_backup_directory
 from etcdpy.cli.init.cluster_folder import Changes, set_aside, write_cluster
 from etcdpy.cli.init.files import explaining_os_errors, locking
 from etcdpy.cli.init.plan import Plan, load_plan
-from etcdpy.cli.init.templates import HIDDEN_PLACE, MEMBER, PROGRAMS, find_backup_directory
+from etcdpy.cli.init.templates import HIDDEN_PLACE, MEMBER, PROGRAMS
 from etcdpy.server.backup.opening import parse_backup_url
 from etcdpy.server.settings.backup_url import find_doubt
 

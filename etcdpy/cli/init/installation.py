@@ -13,6 +13,7 @@ from typing import Any, Final
 from etcdpy.base.errors import ConfigError
 from etcdpy.base.progress import printable
 from etcdpy.cli.init import cron, install_checks, running, service, variables
+from etcdpy.cli.init.backup_directory import BackupDirectory
 from etcdpy.cli.init.files import (
     GENERATED,
     PRIVATE,
@@ -26,7 +27,7 @@ from etcdpy.cli.init.files import (
 from etcdpy.cli.init.machine_folder import read_settings
 from etcdpy.cli.init.service import CREDENTIALS, DATA, PREPARED, PROFILE, SETTINGS, UNIT
 from etcdpy.cli.init.shared_settings import SHARED
-from etcdpy.cli.init.templates import SECRETS, STATE, find_backup_directory
+from etcdpy.cli.init.templates import SECRETS, STATE
 from etcdpy.store.directory.datadir import lock_directory
 from etcdpy.store.disk.files import OsFiles
 
@@ -50,12 +51,6 @@ class Installation:
     def __init__(self, folder: Path, flags: Mapping[str, Any], stack: ExitStack) -> None:
         self.folder, self.settings, self._data = folder, read_settings(folder), flags["data"]
         install_checks.check(folder, self.settings, has_data=self._data is not None)
-        self._backup = find_backup_directory(self.settings.get("ETCD_BACKUP_URL", ""))
-        # A new, local directory would look like a backup, but not be shared.
-        if self._backup.startswith("/") and not os.path.isdir(self._backup):
-            raise ConfigError(
-                f"the backup's directory {self._backup} is missing; mount it on every machine"
-            )
         self._data_lock = stack.enter_context(ExitStack())
         if self._data is not None:
             _lock_data(Path(self._data), self._data_lock)
@@ -69,6 +64,7 @@ class Installation:
         self.must_start = self._is_first and not self._is_held
         texts, (old_unit, new_unit) = _preview(folder, SETTINGS), _preview(folder, UNIT)
         self.old, self.new = map(variables.parse, texts)
+        self._backup = BackupDirectory(self.settings, self.old, self.new, new_unit)
         #: The variables in which the machine keeps an edit of its own.
         self.edits = variables.compare(texts[1], read_text(folder / SETTINGS.name))
         is_affected = running.is_affected(state, variables.compare(*texts))
@@ -107,7 +103,7 @@ class Installation:
         """Write the files and register the service. Return whether there was anything to report."""
         folder, state, user = self.folder, self.state, _find_or_add_user()
         _warn_of_unreadable(install_checks.list_other_files(folder, self.new).values(), user)
-        _prepare_backup(self._backup, user)
+        self._backup.prepare(user)
         if self._data is not None:
             _bring_data(Path(self._data), user)
         self._data_lock.close()
@@ -177,28 +173,6 @@ def _warn_of_unreadable(paths: Iterable[str], user: pwd.struct_passwd) -> None:
             print(
                 printable(f"Warning: the user {_USER} cannot read {path}, and needs it to start.")
             )
-
-
-def _prepare_backup(url: str, user: pwd.struct_passwd) -> None:
-    if not url.startswith("/"):
-        return
-    if os.stat(url).st_dev == os.stat(Path(STATE).parent).st_dev:
-        print(f"Warning: {url} is on the disk of the data. Mount the backup's share there.")
-    owner = os.stat(url).st_uid
-    if owner not in (0, user.pw_uid):
-        print(f"Warning: {url} belongs to user ID {owner}, but {_USER} has {user.pw_uid}.")
-    elif owner == 0:
-        try:
-            # The owner of a directory such as /var/backups could replace all files in it.
-            if any(name != "lost+found" and name[0] != "." for name in os.listdir(url)):
-                print(
-                    f"Warning: {url} holds other files, so it still belongs to root; give it to"
-                    f" {_USER} with chown, or use an empty directory."
-                )
-            else:
-                os.chown(url, user.pw_uid, user.pw_gid)
-        except OSError:
-            print(f"Warning: give {url} to user ID {user.pw_uid} on its file server.")
 
 
 def _bring_data(source: Path, user: pwd.struct_passwd) -> None:

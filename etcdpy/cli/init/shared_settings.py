@@ -8,6 +8,7 @@ from typing import Any, Final, NamedTuple
 
 from etcdpy.base.errors import ConfigError
 from etcdpy.cli.init import templates, variables
+from etcdpy.cli.init.backup_directory import find_backup_directory
 from etcdpy.cli.init.files import GENERATED, read_generated, read_text
 from etcdpy.cli.init.machine_folder import read_settings
 from etcdpy.cli.init.plan import Plan
@@ -281,7 +282,7 @@ def _find_problem(settings: Mapping[str, str]) -> str:
         sources.read_environment(line, known, logs_used=False)
         values: dict[str, Any] = sources.values_of_command_line(line)
         Config(**values)
-        templates.find_backup_directory(settings.get(_BACKUP_URL, ""))
+        find_backup_directory(settings.get(_BACKUP_URL, ""))
     except ConfigError as error:
         return str(error)
     return ""

@@ -3,7 +3,6 @@
 import re
 import shlex
 from collections.abc import Mapping
-from importlib.resources import files
 from pathlib import Path
 from typing import Final
 
@@ -11,7 +10,6 @@ from etcdpy.base.go.addresses import is_ip
 from etcdpy.cli.init import variables
 from etcdpy.cli.init.addresses import CLIENT_PORT, METRICS_PORT, PEER_PORT, is_loopback, url_of
 from etcdpy.cli.init.plan import Plan
-from etcdpy.server.backup.opening import parse_backup_url
 
 #: Where `etcdpy install` puts a machine's files. The runbooks name these paths.
 PROGRAMS: Final = "/opt/etcdpy/bin"
@@ -82,23 +80,6 @@ def render_settings(plan: Plan, address: str, shared: Mapping[str, str]) -> str:
     return "\n".join([*lines, ""])
 
 
-def find_backup_directory(url: str) -> str:
-    """Return the directory that a backup's URL names, or "". Raises: ConfigError."""
-    bucket, path = parse_backup_url(url) if url else ("", "")
-    return "" if bucket else path
-
-
-def render_unit(backup_url: str) -> str:
-    """Return the systemd unit, whose sandbox lets the member write to the backup's directory."""
-    unit = files(__package__).joinpath("etcdpy.service").read_text()
-    directory = find_backup_directory(backup_url)
-    if not directory.startswith("/"):
-        return unit
-    path = f"-{directory}".replace("%", "%%")
-    word = path if path == shlex.quote(path) else _quote(path)
-    return re.sub("(?m)(?<=^ReadWritePaths=).*", lambda _: word, unit)
-
-
 def render_profile(plan: Plan) -> str:
     """Return the script for /etc/profile.d, with which `etcdctl` works on a member's machine."""
     path = f'export PATH="{PROGRAMS}:$PATH"\n'
@@ -129,9 +110,9 @@ def render_curl_options(plan: Plan, folder: Path, password: str) -> str:
         values |= {"cert": certificate, "key": f"{folder}/root-key.pem"}
     if password:
         values["user"] = f"root:{password}"
-    return "".join(f"{name} = {_quote(value)}\n" for name, value in values.items())
+    return "".join(f"{name} = {quote(value)}\n" for name, value in values.items())
 
 
-def _quote(text: str) -> str:
+def quote(text: str) -> str:
     """Return a string for curl or systemd."""
     return '"' + re.sub(r'([\\"])', r"\\\1", text) + '"'
