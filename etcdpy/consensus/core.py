@@ -275,7 +275,8 @@ class Raft:
             return True
         # Each guard saves a call after nearly every batch.
         log = state.log
-        has_proposals = state.queued or state.queued_changes or state.unsettled
+        may_have_lost = state.unsettled_term < state.term and state.unsettled
+        has_proposals = state.queued or state.queued_changes or may_have_lost
         return bool(
             (log.applying < log.commit and log.has_committed)
             or (state.reads_waiting and reads.is_flush_due(state))
@@ -291,7 +292,8 @@ class Raft:
         state = self.state
         if state.role is not LEADER and len(state.voters) == 1 and election.is_alone(state):
             election.campaign(state)
-        if state.queued or state.queued_changes or state.unsettled:
+        may_have_lost = state.unsettled_term < state.term and state.unsettled
+        if state.queued or state.queued_changes or may_have_lost:
             proposals.flush(state)
         if state.reads_waiting and reads.flush(state):
             replication.send_heartbeats(state)

@@ -116,7 +116,7 @@ def _enqueue(
 
 def is_flush_due(state: State) -> bool:
     """Return whether `flush` has any proposals to append or forward."""
-    if resending.is_holding(state):
+    if state.unsettled and resending.is_holding(state):
         can_send = _may_append(state) if state.is_leader else state.leader_id != 0
         return can_send and resending.has_lost(state)
     if not state.queued and not state.queued_changes:
