@@ -1,5 +1,6 @@
 """The scripts, the tarball and the launcher of `tools/package`. No package is built."""
 
+import json
 import shutil
 import subprocess
 import sys
@@ -61,3 +62,24 @@ def test_a_copied_command_runs_no_code_from_the_etcd_users_home(tmp_path):
         mv etcdpy etcd; ./copy 2>&1 | grep 'needs the rest of its folder'
     """
     subprocess.run(["sh", "-ec", script], cwd=tmp_path, check=True)
+
+
+def test_a_bundled_library_with_the_text_of_the_gpl_fails_the_build(tmp_path):
+    """conda-forge's libuuid declares BSD-3-Clause, but has the GPL of the rest of util-linux."""
+    record = {"name": "libuuid", "files": ["lib/libuuid.so.1"], "extracted_package_dir": "package"}
+    files = {
+        "conda/conda-meta/libuuid.json": json.dumps(record),
+        "package/info/licenses/COPYING": "    GNU GENERAL PUBLIC LICENSE\n    Version 2\n",
+        "tree/python/lib/libuuid.so.1": "",
+        "tools/lib/python{}.{}/site-packages/mypy-1.dist-info/LICENSE".format(
+            *sys.version_info
+        ): "",
+    }
+    for name, text in files.items():
+        (tmp_path / name).parent.mkdir(parents=True)
+        (tmp_path / name).write_text(text)
+    script = ROOT / "tools/package/records.py"
+    command = [sys.executable, script, "licences", "conda", "tools", "tree", "embedded"]
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
+    assert done.returncode == 1
+    assert "the licence file COPYING of libuuid is a GPL" in done.stderr

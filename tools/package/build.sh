@@ -55,9 +55,10 @@ add_python() {
     mkdir -p "$tree"/{bin,python/bin,python/lib,share}
     cp "$conda/bin/python$py" "$python"
     cp -r "$conda/lib/python$py" "$lib"
-    # readline is under the GPL. The rest is large and unused.
+    # readline is under the GPL. Only uuid1() uses _uuid, whose libuuid comes from conda-forge with
+    # the GPL's text instead of its BSD licence. The rest is large and unused.
     rm -rf "${lib:?}"/{site-packages/*,config-*,ensurepip,idlelib,pydoc_data,test,tkinter,turtle*} \
-        "$lib"/lib-dynload/{readline,_curses,_tkinter,_sqlite3,_test,_ctypes_test,xx}*
+        "$lib"/lib-dynload/{readline,_uuid,_curses,_tkinter,_sqlite3,_test,_ctypes_test,xx}*
 }
 
 add_wheels() {

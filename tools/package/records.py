@@ -12,6 +12,8 @@ from pathlib import Path
 
 _HEADER = "# Written by `make locks`."
 _LICENCE_NAME = re.compile("licen[cs]e|copying|notice|sboms/", re.IGNORECASE)
+#: Only the title is in capitals. Other licences, such as Python's, mention the GPL in their text.
+_GPL_TITLE = re.compile(rb"GNU (\w+ )?GENERAL PUBLIC LICENSE")
 
 
 def _read_conda(prefix: str) -> list[dict]:
@@ -41,13 +43,24 @@ def lock_pip(report: str) -> None:
     print(_HEADER, *sorted(lines), sep="\n")
 
 
+def _reject_gpl(package: str, texts: Path) -> None:
+    """Exit on a GPL text. No GPL code is bundled, so either the library or its text is wrong."""
+    for path in texts.rglob("*"):
+        if path.is_file() and _GPL_TITLE.search(path.read_bytes()):
+            sys.exit(
+                f"package: the licence file {path.name} of {package} is a GPL."
+                " In tools/package/build.sh, remove the modules that need this library"
+            )
+
+
 def copy_licences(conda: str, tools: str, tree: str, embedded: str) -> None:
-    """Collect the licence of each bundled package. Exits if one has none."""
+    """Collect the licence of each bundled package. Exits if one has none, or has a GPL."""
     python, target = Path(tree, "python"), Path(tree, "share/licenses")
     shipped = {str(path.relative_to(python)) for path in python.glob("*/*")}
     bundled = [record for record in _read_conda(conda) if shipped & set(record["files"])]
     for record in bundled + _read_conda(embedded):
         texts = Path(record["extracted_package_dir"], "info/licenses")
+        _reject_gpl(record["name"], texts)
         shutil.copytree(texts, target / record["name"])
     site = "lib/python{}.{}/site-packages".format(*sys.version_info)
     # The compiled modules contain mypyc's runtime.
