@@ -26,11 +26,22 @@ jobs:
   release:
     if: startsWith(github.ref, 'refs/tags/v')
     needs: test
-    # A wheel may need the C library that it was built with, so do not use the newest image.
-    runs-on: ubuntu-22.04
+    runs-on: ubuntu-latest
+    # A wheel may need the C library that it was built with, so a newer image would drop older
+    # systems. GitHub retires its old runners, but the container stays.
+    container: ubuntu:22.04
+    env:
+      DEBIAN_FRONTEND: noninteractive
+      # The runner's cached Pythons need its newer C library, so setup-python gets an empty cache.
+      AGENT_TOOLSDIRECTORY: /opt/pythons
     timeout-minutes: 90
     steps:
+      # python3 brings the shared libraries that the Pythons of setup-python need.
+      - run: >-
+          apt-get update && apt-get install --yes --no-install-recommends
+          build-essential ca-certificates git python3 rpm
       - uses: actions/checkout@v4
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       # `make release` compiles a wheel for each Python on the PATH.
       - uses: actions/setup-python@v5
         with:
@@ -39,7 +50,7 @@ jobs:
             3.12
             3.13
             3.14
-      # For the tarball, the .deb and the .rpm. The runner has dpkg-deb and rpmbuild.
+      # For the tarball, the .deb and the .rpm.
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
