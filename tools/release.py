@@ -17,18 +17,21 @@ import sys
 import tempfile
 import time
 from collections.abc import Mapping
+from datetime import date
 from pathlib import Path
 
 CHECKSUMS = "SHA256SUMS"
 _VERSION_FILE = "etcdpy/base/versions.py"
+_SUPPORT_SCRIPT = "tools/package/support.py"
+_CONDA_LOCK = "tools/package/locks/conda.txt"
 
 
 class ReleaseError(Exception):
     """The release cannot be built. The message says why."""
 
 
-def check(version: str) -> None:
-    """Check that HEAD can be released as `version`. Raises: ReleaseError."""
+def check(version: str, today: date) -> None:
+    """Check that HEAD can be released as `version` on the given day. Raises: ReleaseError."""
     if not version:
         raise ReleaseError("give the version: make release VERSION=x.y.z")
     if changes := _git("status", "--porcelain", "--untracked-files=normal"):
@@ -40,6 +43,10 @@ def check(version: str) -> None:
         raise ReleaseError(f"VERSION is {version}, but {_VERSION_FILE} has {found[1]}")
     if not re.search(rf"^## {re.escape(version)}( |$)", _git("show", "HEAD:CHANGELOG.md"), re.M):
         raise ReleaseError(f'CHANGELOG.md has no section "## {version}"')
+    command = [sys.executable, _SUPPORT_SCRIPT, _CONDA_LOCK, today.isoformat()]
+    support = subprocess.run(command, capture_output=True, text=True, check=False)
+    if support.returncode:
+        raise ReleaseError(support.stderr.strip())
 
 
 def build(work: Path) -> list[Path]:
@@ -107,7 +114,7 @@ def main(version: str = "") -> int:
     """Build a release of the checkout in the working directory, and return the exit code."""
     began_s, dist = time.time(), Path("dist")
     try:
-        check(version)
+        check(version, date.today())
         with tempfile.TemporaryDirectory(prefix="etcdpy-release-") as work:
             install(build(Path(work)), dist, version, began_s)
     except (ReleaseError, OSError) as error:

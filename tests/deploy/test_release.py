@@ -7,6 +7,7 @@ import subprocess
 import sys
 import tarfile
 import tomllib
+from datetime import date
 from pathlib import Path
 
 import pytest
@@ -24,6 +25,9 @@ NAME = f"etcdpy_server-{__version__}"
 #: The Dockerfile compiles with the command that `make release PYTHON=python3` runs.
 COMPILE = "make wheel PYTHON=python3"
 WORKFLOW = ROOT / ".github/workflows/ci.yml"
+CONDA_LOCK = "tools/package/locks/conda.txt"
+#: A fixed date, so that no test starts to fail when a series reaches its end of life.
+SUPPORTED_DAY = date(2027, 1, 1)
 
 pytestmark = pytest.mark.skipif(
     not (shutil.which("git") and shutil.which("make") and (ROOT / "tools").is_dir()),
@@ -37,6 +41,9 @@ def small(tmp_path: Path) -> Path:
     for name in ("Makefile", ".gitignore", "tools/release.py"):
         (tmp_path / name).parent.mkdir(exist_ok=True)
         shutil.copy(ROOT / name, tmp_path / name)
+    shutil.copytree(ROOT / "tools/package", tmp_path / "tools/package")
+    # A check that wrongly passes must not start a build.
+    (tmp_path / "tools/package/build.sh").unlink()
     (tmp_path / "etcdpy/base").mkdir(parents=True)
     (tmp_path / "etcdpy/base/versions.py").write_text('__version__ = "1.2.3"\n')
     (tmp_path / "CHANGELOG.md").write_text("# Changelog\n\n## 1.2.3 (2027-01-01)\n\n## 1.2.2\n")
@@ -57,7 +64,7 @@ def test_a_clean_tree_with_the_version_and_its_section_passes(
     monkeypatch.chdir(small)
     (small / "default.etcd").mkdir()
     (small / "default.etcd/ignored").touch()
-    assert release.check("1.2.3") is None
+    assert release.check("1.2.3", SUPPORTED_DAY) is None
 
 
 def test_the_version_must_be_given_and_be_the_packages(small: Path) -> None:
@@ -77,12 +84,59 @@ def test_the_changelog_must_have_a_section_for_exactly_this_version(small: Path)
     assert_rejected(small, "1.2.3", 'CHANGELOG.md has no section "## 1.2.3"')
 
 
+@pytest.mark.parametrize(
+    ("lock", "reason"),
+    [
+        ("openssl=3.6.5=0\npython=3.13.16=0\n", "OpenSSL 3.6 is not listed as supported"),
+        ("python=3.13.16=0\n", "the lock has no OpenSSL"),
+    ],
+)
+def test_an_openssl_without_known_support_is_rejected(small: Path, lock: str, reason: str) -> None:
+    (small / CONDA_LOCK).write_text(lock)
+    commit(small)
+    assert_rejected(small, "1.2.3", f"{reason}. Choose a supported series from https://")
+
+
+@pytest.mark.parametrize(
+    ("today", "ended"),
+    [
+        (date(2029, 11, 1), ["Python 3.13"]),
+        (date(2030, 4, 8), ["Python 3.13"]),
+        (date(2030, 4, 9), ["OpenSSL 3.5", "Python 3.13"]),
+    ],
+)
+def test_a_series_is_rejected_after_its_last_day(
+    small: Path, monkeypatch: pytest.MonkeyPatch, today: date, ended: list[str]
+) -> None:
+    (small / CONDA_LOCK).write_text("openssl=3.5.0=0\npython=3.13.0=0\n")
+    commit(small)
+    monkeypatch.chdir(small)
+    with pytest.raises(release.ReleaseError, match="and run: make locks") as raised:
+        release.check("1.2.3", today)
+    assert re.findall("the support of (.+?) ended on", str(raised.value)) == ended
+
+
+@pytest.mark.parametrize(("name", "variable"), [("openssl", "openssl"), ("python", "py")])
+def test_the_lock_has_the_series_that_make_locks_chooses(name: str, variable: str) -> None:
+    settings = (ROOT / "tools/package/common.sh").read_text()
+    (series,) = re.findall(rf"^{variable}=(.+)", settings, re.MULTILINE)
+    assert f'"{name}=${variable}.*' in (ROOT / "tools/package/lock.sh").read_text()
+    assert f"\n{name}={series}." in (ROOT / CONDA_LOCK).read_text()
+
+
+@pytest.mark.skipif(not WORKFLOW.exists(), reason="needs the workflow")
+def test_the_c_library_of_the_wheels_does_not_depend_on_githubs_runners() -> None:
+    job = yaml.safe_load(WORKFLOW.read_text())["jobs"]["release"]
+    assert job["runs-on"] == "ubuntu-latest"
+    assert job["container"] == "ubuntu:22.04"
+
+
 @pytest.mark.skipif(not WORKFLOW.exists(), reason="needs the workflow")
 def test_the_workflow_releases_the_tags_version_on_every_python(small: Path) -> None:
     steps = yaml.safe_load(WORKFLOW.read_text())["jobs"]["release"]["steps"]
     (pythons,) = filter(None, (step.get("with", {}).get("python-version") for step in steps))
     assert f"VERSIONS := {' '.join(pythons.split())}\n" in (ROOT / "Makefile").read_text()
-    (command,) = (step["run"] for step in steps if "run" in step)
+    (command,) = (step["run"] for step in steps if step.get("run", "").startswith("make release"))
     path = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
     done = subprocess.run(
         ["sh", "-c", command],

@@ -5,7 +5,9 @@ umask 022
 unset PYTHONPATH PYTHONHOME
 export PYTHONNOUSERSITE=1 PIP_ROOT_USER_ACTION=ignore PIP_DISABLE_PIP_VERSION_CHECK=1
 
+# The bundled series. support.py has the dates on which their security fixes end.
 py=3.13
+openssl=3.5
 here=tools/package locks=tools/package/locks
 # Without --platform, pip picks wheels for the build machine's glibc.
 wheels=(--only-binary :all: --platform=manylinux{2014,_2_{17..28}}_x86_64)

@@ -1,10 +1,12 @@
 #!/bin/bash
 # `make locks`: locks the newest versions of everything that goes into the package.
+# Python and OpenSSL stay within the series that common.sh sets.
 . tools/package/common.sh
 
 # The build string excludes the free-threaded Python. The old sysroot keeps the compiled modules
 # from needing the build machine's glibc.
-create -p "$tools" "python=$py.*=*_cp${py/./}" pip patchelf gcc_linux-64=14 sysroot_linux-64=2.17
+create -p "$tools" "python=$py.*=*_cp${py/./}" "openssl=$openssl.*" \
+    pip patchelf gcc_linux-64=14 sysroot_linux-64=2.17
 # Wheels contain C libraries and Rust crates without their licences. conda-forge's builds have them.
 create -p "$work/licences" --no-deps libcrc32c libuv yaml zlib-ng bcrypt cryptography pydantic-core
 resolve() {
@@ -14,6 +16,7 @@ resolve() {
 }
 
 records lock-conda "$tools" >"$work/conda.txt"
+"$tools/bin/python" "$here/support.py" "$work/conda.txt" "$(date +%F)"
 records lock-conda "$work/licences" >"$work/licences.txt"
 records requirements pyproject.toml >"$work/requirements"
 # tzdata is for hosts without time zones.
