@@ -36,6 +36,7 @@ OTHER_FLAGS = {
     "no-deps",  # of pip
     "http1",  # of curl, as `--http1.1`
     "ignore-missing",  # of sha256sum
+    "nosignature",  # of rpm
     "spider",  # of wget
     *("no-block", "now"),  # of systemctl
     "slurpfile",  # of jq
