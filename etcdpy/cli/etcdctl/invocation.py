@@ -125,14 +125,23 @@ class Invocation:
         _ = self.output
         endpoints = self.options.value("endpoints")
         assert isinstance(endpoints, tuple)
-        if domain := self.options.text("discovery-srv"):
-            name = self.options.text("discovery-srv-name")
-            allows_insecure = self.options.is_on("insecure-discovery")
-            from etcdpy.cli.etcdctl.client import discovery
+        return self.discovered_endpoints or list(endpoints)
 
-            found = discovery.find(domain, name, allows_insecure=allows_insecure)
-            return found or list(endpoints)
-        return list(endpoints)
+    @cached_property
+    def discovered_endpoints(self) -> list[str]:
+        """The endpoints from SRV discovery, if any. Raises: CtlError."""
+        _ = self.output
+        domain = self.options.text("discovery-srv")
+        if not domain:
+            return []
+        from etcdpy.cli.etcdctl.client import discovery
+
+        return discovery.find(
+            domain,
+            self.options.text("discovery-srv-name"),
+            allows_insecure=self.options.is_on("insecure-discovery"),
+            has_fallback="endpoints" in self.options.given,
+        )
 
     @cached_property
     def client(self) -> Client:

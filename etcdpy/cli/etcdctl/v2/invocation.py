@@ -101,19 +101,22 @@ class Invocation:
     def _endpoints(self) -> list[str]:
         """Return the endpoints from discovery, flags or variables. Raises: CtlError."""
         names = ("endpoints", "endpoint", "peers")
-        given = next(filter(None, map(self._text, names)), _DEFAULT).split(",")
+        given = next(filter(None, map(self._text, names)), "")
+        discovered = []
         if domain := self._text("discovery-srv"):
-            given = self._discover(domain) or given
-        return given
+            discovered = self._discover(domain, has_fallback=bool(given))
+        return discovered or (given or _DEFAULT).split(",")
 
-    def _discover(self, domain: str) -> list[str]:
+    def _discover(self, domain: str, *, has_fallback: bool) -> list[str]:
         from etcdpy.cli.etcdctl.client import discovery
 
         allows_insecure = self.settings.is_on("insecure-discovery") or bool(
             os.environ.get("ETCDCTL_INSECURE_DISCOVERY")
         )
         name = os.environ.get("ETCDCTL_DISCOVERY_SRV_NAME", "")
-        return discovery.find(domain, name, allows_insecure=allows_insecure)
+        return discovery.find(
+            domain, name, allows_insecure=allows_insecure, has_fallback=has_fallback
+        )
 
     def _tls(self) -> "ssl.SSLContext | None":
         """Return the TLS context, or None if no TLS files are given. Raises: CtlError."""
