@@ -38,6 +38,13 @@ class Etcdctl:
         gc.collect()  # otherwise a later test is blamed for the socket left open
         return done
 
+    def hold(self, name: str) -> str:
+        """Create the key of a client that holds a lock, and return the key."""
+        lease = self("lease", "grant", "3600").split()[1]
+        key = f"{name}/{int(lease, 16):x}"
+        self("put", key, "", f"--lease={lease}")
+        return key
+
     def json(self, *args: str) -> Any:
         """Run a command with JSON output, and return the parsed value."""
         return json.loads(self(*args))

@@ -1,8 +1,12 @@
 """Long commands end on a signal with the output and exit code of etcd's etcdctl."""
 
+import os
+import signal
 import socket
+import sys
 from signal import SIGINT, SIGTERM
 
+import psutil
 import pytest
 
 from tests.cli.etcdctl.cluster import LEAVES_SOCKETS, started
@@ -41,7 +45,7 @@ def test_a_holder_in_the_background_releases_on_two_signals_at_once(program, lin
     ("line", "numbers"), [("lock door echo in", [SIGINT]), ("elect door me", [SIGINT, SIGTERM])]
 )
 def test_an_interrupted_waiter_fails_and_leaves_the_queue(program, line, numbers, ctl, start):
-    ctl("put", "door/holder", "")
+    ctl.hold("door")
     with start(program, *line.split(), ignores_sigint=True) as waiter:
         wait_until(lambda: _watchers_count(ctl) >= 1, DEADLINE_S, "it waits")
         waiter.send(*numbers)
@@ -143,6 +147,66 @@ def test_a_signal_is_passed_on_to_the_command(ctl, start):
         holder.send(SIGTERM)
         assert holder.end() == (255, "Error: signal: terminated\n")
     assert ctl("count", "door/") == "0\n"
+
+
+#: Our etcdctl, whatever signals the test run ignores.
+WITH_DEFAULT_SIGNALS = ("env", "--default-signal", *OURS)
+
+
+def test_every_signal_that_would_end_lock_goes_to_the_command(ctl, start):
+    names = ["HUP", "QUIT", "USR1", "USR2", "ALRM", "ABRT", "XCPU", "VTALRM", "PWR", "RTMIN"]
+    traps = "".join(f"trap 'echo {name}' {name}; " for name in names)
+    script = f"{traps} echo in; while :; do sleep 0.05; done"
+    words = ("lock", "--ttl=600", "door", "--", "bash", "-c", script)
+    with start(WITH_DEFAULT_SIGNALS, *words) as holder:
+        holder.wait_for("in")
+        for name in names:
+            holder.process.send_signal(signal.Signals[f"SIG{name}"])
+            holder.wait_for(f"\n{name}\n")
+        assert ctl("count", "door/") == "1\n"
+
+
+@pytest.mark.parametrize(("send", "number"), [(os.kill, SIGTERM), (os.killpg, signal.SIGHUP)])
+def test_the_lock_covers_the_child_of_a_killed_shell(send, number, ctl, start, tmp_path):
+    work = tmp_path / "work.sh"
+    work.write_text(
+        "trap '' HUP; trap 'echo stopping' TERM; echo started\n"
+        f"until [ -e {tmp_path}/go ]; do sleep 0.05; done 2>/dev/null"
+    )
+    words = ("lock", "--ttl=600", "door", "--", "sh", "-c", f"sh {work}; :")
+    with start(WITH_DEFAULT_SIGNALS, *words) as holder:
+        holder.wait_for("started")
+        send(holder.process.pid, number)
+        holder.wait_for("stopping")
+        assert ctl("count", "door/") == "1\n"
+        (tmp_path / "go").touch()
+        assert holder.end()[0] == 255
+    assert ctl("count", "door/") == "0\n"
+
+
+def test_a_command_that_ends_by_itself_may_leave_a_process_behind(start):
+    with start(OURS, "lock", "door", "--", "sh", "-c", "sleep 600 & echo $!") as holder:
+        assert holder.end() == (0, "")
+        assert is_running(holder.out.strip())
+
+
+def test_the_command_is_suspended_and_resumed_with_lock(start):
+    # The kernel discards SIGTSTP unless the process group has a parent in its session.
+    shell = "import subprocess, sys; subprocess.run(sys.argv[1:], process_group=0)"
+    program = (sys.executable, "-c", shell, *WITH_DEFAULT_SIGNALS)
+    script = "echo $PPID $$; exec sleep 600"
+    with start(program, "lock", "--ttl=600", "door", "--", "sh", "-c", script) as holder:
+        holder.wait_for("\n")
+        etcdctl, command = (psutil.Process(int(pid)) for pid in holder.out.split())
+        try:
+            for number in (signal.SIGTSTP, signal.SIGTSTP, signal.SIGTTIN):
+                etcdctl.send_signal(number)
+                wait_until(lambda: etcdctl.status() == "stopped", DEADLINE_S, "etcdctl stops")
+                wait_until(lambda: command.status() == "stopped", DEADLINE_S, "the command stops")
+                etcdctl.resume()
+                wait_until(lambda: command.status() != "stopped", DEADLINE_S, "it continues")
+        finally:
+            os.killpg(etcdctl.pid, signal.SIGKILL)
 
 
 @BOTH

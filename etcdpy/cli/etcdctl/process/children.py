@@ -6,7 +6,7 @@ import subprocess
 import time
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from typing import Final
+from typing import Final, NamedTuple
 
 from etcdpy.base.go.os_errors import reason_of
 from etcdpy.cli.etcdctl.errors import FAILED, CtlError
@@ -66,24 +66,53 @@ def describe_exit(returncode: int) -> str:
     return f"exit status {returncode}"
 
 
-def stop_tree(pid: int, grace_s: float) -> None:
-    """Send SIGTERM to a process and its descendants, and SIGKILL to those left after `grace_s`.
+class Job(NamedTuple):
+    """A child, and the variables that were added to its environment and to no other."""
 
-    A process group of its own would cut the program off from the terminal, so descendants are
-    looked up in /proc. Without /proc, only the process itself is stopped.
-    """
+    child: "subprocess.Popen[bytes]"
+    variables: Mapping[bytes, bytes]
+
+    def find_processes(self) -> set[int]:
+        """Return the IDs of the child and its descendants, as far as they are still running.
+
+        A process group of its own would cut the child off from the terminal, so descendants are
+        looked up in /proc. The variables identify those whose parent has exited, except daemons,
+        which have left our session. Without /proc, only the child itself is found.
+        """
+        roots = {self.child.pid} if self.child.returncode is None else set()
+        entries = {name + b"=" + value for name, value in self.variables.items()}
+        for pid in _list_processes():
+            with suppress(OSError):
+                if os.getsid(pid) == os.getsid(0) and entries <= _read_environment_of(pid):
+                    roots.add(pid)
+        return _with_descendants(roots)
+
+
+def _read_environment_of(pid: int) -> set[bytes]:
+    with open(f"/proc/{pid}/environ", "rb") as file:
+        return set(file.read().split(b"\0"))
+
+
+def stop_tree(tree: set[int], grace_s: float) -> None:
+    """Send SIGTERM to processes, and after `grace_s` SIGKILL to those left and their children."""
     end_s = time.monotonic() + grace_s
-    tree = _with_descendants({pid})
-    _send(tree, signal.SIGTERM)
+    send(tree, signal.SIGTERM)
     while (tree := _with_descendants(tree)) and (left_s := end_s - time.monotonic()) > 0:
         time.sleep(min(_POLL_S, left_s))
-    _send(tree, signal.SIGKILL)
+    send(tree, signal.SIGKILL)
 
 
-def _send(pids: set[int], number: signal.Signals) -> None:
+def send(pids: set[int], number: int) -> None:
+    """Send a signal to those of the processes that still exist and accept it."""
     for pid in sorted(pids):  # usually parents first, so that a shell starts no new children
         with suppress(ProcessLookupError, PermissionError):
             os.kill(pid, number)
+
+
+def _list_processes() -> list[int]:
+    if not os.path.exists("/proc/self/stat"):
+        return []
+    return [int(name) for name in os.listdir("/proc") if name.isdigit()]
 
 
 def _with_descendants(roots: set[int]) -> set[int]:
@@ -91,11 +120,11 @@ def _with_descendants(roots: set[int]) -> set[int]:
     if not os.path.exists("/proc/self/stat"):
         return roots
     parents: dict[int, int] = {}
-    for name in filter(str.isdigit, os.listdir("/proc")):
-        with suppress(OSError, ValueError), open(f"/proc/{name}/stat", "rb") as file:
+    for pid in _list_processes():
+        with suppress(OSError, ValueError), open(f"/proc/{pid}/stat", "rb") as file:
             state, parent = file.read().rpartition(b")")[2].split()[:2]
             if state != b"Z":
-                parents[int(name)] = int(parent)
+                parents[pid] = int(parent)
     found = roots & parents.keys()
     while children := {pid for pid, parent in parents.items() if parent in found} - found:
         found |= children

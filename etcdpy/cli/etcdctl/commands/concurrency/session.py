@@ -5,13 +5,14 @@ import signal
 from collections.abc import Mapping, Sequence
 from contextlib import closing, suppress
 from threading import Thread
-from time import monotonic
+from time import monotonic, sleep
 from typing import Final
 
 from etcdpy.cli.etcdctl.client.connection import Client, error_of
 from etcdpy.cli.etcdctl.errors import CtlError
 from etcdpy.cli.etcdctl.process import children
-from etcdpy.cli.etcdctl.process.signals import Signals
+from etcdpy.cli.etcdctl.process.children import Job
+from etcdpy.cli.etcdctl.process.signals import ENDING, SUSPENDING, Signals
 from etcdpy.client.core.cancellation import Cancellation
 from etcdpy.client.core.leases import LeaseTimer
 from etcdpy.client.core.streams import LeaseKeeper, StreamError
@@ -21,6 +22,12 @@ from etcdpy.pb.messages.lease import LeaseGrantRequest, LeaseGrantResponse
 _GRACE_MAX_S: Final = 1.0
 #: etcd's `lock` exits with this code if a signal has killed its command.
 _COMMAND_KILLED: Final = 255
+#: A terminal sends these to its whole foreground process group.
+_KEYBOARD_SIGNALS: Final = (signal.SIGINT, signal.SIGQUIT)
+#: How often to look for the processes that an interrupted command has left behind.
+_POLL_S: Final = 0.1
+#: The time that a command gets to restore the terminal after Ctrl-Z, before it is stopped.
+_SUSPEND_GRACE_S: Final = 0.1
 
 
 class Session:
@@ -76,32 +83,79 @@ class Session:
     def run(self, command: Sequence[str], variables: Mapping[bytes, bytes]) -> None:
         """Run a command, pass signals on to it, and kill it before the lease can expire.
 
-        Raises: CtlError unless the command succeeds.
+        `variables` must be unique to this run. Raises: CtlError unless the command succeeds.
         """
         if self.is_lost:
             raise CtlError("session expired")
         if self._signals.received:
             raise CtlError("context canceled")
-        child = children.start(command, variables)
+        # If one of these signals ended or suspended us, the command would run on without the lock.
+        self._signals.catch([*ENDING, *SUSPENDING, signal.SIGCONT])
+        try:
+            job = Job(children.start(command, variables), variables)
+            if self._wait_for_child(job):
+                self._end_orphans(job)
+        finally:
+            self._signals.release(SUSPENDING)
+        if job.child.returncode:
+            code = job.child.returncode if job.child.returncode > 0 else _COMMAND_KILLED
+            raise CtlError(children.describe_exit(job.child.returncode), code)
+
+    def _wait_for_child(self, job: Job) -> bool:
+        """Wait for the command, and return whether a signal has arrived. Raises: CtlError."""
 
         def reap() -> None:
-            child.wait()
+            job.child.wait()
             self.wakeup.wake()
 
         Thread(target=reap, daemon=True).start()
-        while child.returncode is None:
-            if self._has_ended or self._left_s() <= self._grace_s:
-                self.lose()
-                children.stop_tree(child.pid, max(0.0, min(self._grace_s, self._left_s())))
-                raise CtlError("session expired")
-            while self._signals.received:
-                number = self._signals.received.pop(0)
-                if number != signal.SIGINT or not _is_in_foreground():
-                    child.send_signal(number)
+        is_interrupted = False
+        while job.child.returncode is None:
+            self._check_lease(job)
+            while (number := self._next_ending_signal(job)) is not None:
+                is_interrupted = True
+                if not _is_from_keyboard(number):
+                    job.child.send_signal(number)
             self.wakeup.wait(self._left_s() - self._grace_s)
-        if child.returncode:
-            code = child.returncode if child.returncode > 0 else _COMMAND_KILLED
-            raise CtlError(children.describe_exit(child.returncode), code)
+        return is_interrupted or not ENDING.isdisjoint(self._signals.received)
+
+    def _end_orphans(self, job: Job) -> None:
+        """End what the command has left running, as a killed shell does. Raises: CtlError."""
+        children.send(job.find_processes(), signal.SIGTERM)
+        while orphans := job.find_processes():
+            self._check_lease(job)
+            while (number := self._next_ending_signal(job)) is not None:
+                if not _is_from_keyboard(number):
+                    children.send(orphans, number)
+            self.wakeup.wait(min(_POLL_S, self._left_s() - self._grace_s))
+
+    def _check_lease(self, job: Job) -> None:
+        """Kill the command if the lease is gone or about to expire. Raises: CtlError then."""
+        if self._has_ended or self._left_s() <= self._grace_s:
+            self.lose()
+            children.stop_tree(job.find_processes(), max(0.0, min(self._grace_s, self._left_s())))
+            raise CtlError("session expired")
+
+    def _next_ending_signal(self, job: Job) -> int | None:
+        """Return the next signal for the command, and act on those before it that suspend us."""
+        while self._signals.received:
+            number = self._signals.received.pop(0)
+            if number in ENDING:
+                return number
+            if number in SUSPENDING:
+                self._suspend(number, job)
+        return None
+
+    def _suspend(self, number: int, job: Job) -> None:
+        """Stop the command and then ourselves. Raises: CtlError if the lease expires meanwhile."""
+        sleep(_SUSPEND_GRACE_S)
+        children.send(job.find_processes(), signal.SIGSTOP)
+        if signal.SIGCONT not in self._signals.received:
+            self._signals.release([number])
+            signal.raise_signal(number)  # returns when we are continued
+            self._signals.catch([number])
+        self._check_lease(job)
+        children.send(job.find_processes(), signal.SIGCONT)
 
     def _restart_timer(self, timeout_s: float | None) -> None:
         """Renew the lease now, even if that takes longer than its TTL. Raises: CtlError."""
@@ -127,8 +181,10 @@ class Session:
             self.lose()
 
 
-def _is_in_foreground() -> bool:
-    """Return whether Ctrl-C reaches our process group, so that the command already got it."""
+def _is_from_keyboard(number: int) -> bool:
+    """Return whether a key such as Ctrl-C sends this signal to us, and so also to the command."""
+    if number not in _KEYBOARD_SIGNALS:
+        return False
     try:
         with open("/dev/tty", "rb", buffering=0) as terminal:
             return os.tcgetpgrp(terminal.fileno()) == os.getpgrp()
