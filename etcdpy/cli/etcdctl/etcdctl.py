@@ -11,7 +11,7 @@ from etcdpy.base.go.flag_syntax import FlagError
 from etcdpy.base.go.gotext import go_quote
 from etcdpy.cli.common.flags import parse_flags, strip_flags
 from etcdpy.cli.etcdctl.commands.dispatch import load_handler
-from etcdpy.cli.etcdctl.errors import BAD_INPUT, NO_CONNECTION, CtlError
+from etcdpy.cli.etcdctl.errors import BAD_INPUT, NO_CONNECTION, ArgumentsError, CtlError
 from etcdpy.cli.etcdctl.invocation import Invocation
 from etcdpy.cli.etcdctl.parsing.command import Command
 from etcdpy.cli.etcdctl.parsing.command_table import (
@@ -50,11 +50,15 @@ def run(words: Sequence[str]) -> int:
         v2_hints.suggest_flag(unknown, known)
         if command.name == "put":
             print("etcdctl: a value that starts with a dash must come after --", file=sys.stderr)
+        elif command.name == "lock":
+            _advise_dashes(command, words)
         print(f"Error: {error}\n", file=sys.stderr, flush=True)
         _show_help(command)
         print()
         raise CtlError(str(error)) from None
     if options.is_on("help") or not command.handler:
+        if command.name == "lock":
+            _reject_late_help(command, words)
         _show_help(command)
         return 0
     handler = load_handler(command.handler)
@@ -66,6 +70,21 @@ def run(words: Sequence[str]) -> int:
             error.code = NO_CONNECTION
         raise
     return code or 0
+
+
+def _advise_dashes(lock: Command, words: Sequence[str]) -> None:
+    from etcdpy.cli.etcdctl.parsing.late_flags import ADVICE, find_late_words
+
+    if find_late_words(words, flags_of(lock)):
+        print(f"etcdctl: if the flag is meant for the command, {ADVICE}", file=sys.stderr)
+
+
+def _reject_late_help(lock: Command, words: Sequence[str]) -> None:
+    """Keep `lock NAME psql -h HOST` from succeeding without a job. Raises: ArgumentsError."""
+    from etcdpy.cli.etcdctl.parsing.late_flags import ADVICE, find_late_flags
+
+    if "-h" in find_late_flags(words, flags_of(lock)):
+        raise ArgumentsError(f"-h after the command was taken for etcdctl's --help; {ADVICE}")
 
 
 def _show_help(command: Command) -> None:

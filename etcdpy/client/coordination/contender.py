@@ -24,8 +24,8 @@ from etcdpy.client.arguments import to_int, to_key, to_seconds
 from etcdpy.client.coordination.held_keys import confirm
 from etcdpy.client.coordination.keeper import Keeper, check_callback
 from etcdpy.client.coordination.lease_state import LeaseState, to_ttl
-from etcdpy.client.coordination.queueing import Attempt, DroppedError, describe_foreign, quoted
-from etcdpy.client.core.contention import Ticket, key_of
+from etcdpy.client.coordination.queueing import Attempt, DroppedError
+from etcdpy.client.core.contention import Ticket, describe_foreign, key_of, quoted
 from etcdpy.client.per_process import PerProcess
 from etcdpy.client.runtime import Latch, left_until, wait_for_any
 from etcdpy.exceptions import Error, LeaseLostError, LeaseNotFoundError, LockTimeoutError

@@ -10,7 +10,7 @@ from etcdpy.client.coordination.keeper import Keeper
 from etcdpy.client.coordination.lease_state import LeaseState
 from etcdpy.client.coordination.observer import next_events
 from etcdpy.client.core import contention
-from etcdpy.client.core.contention import Ticket, Turn
+from etcdpy.client.core.contention import Ticket, Turn, describe_foreign, quoted
 from etcdpy.client.kv import RANGE_PATH
 from etcdpy.client.runtime import left_until
 from etcdpy.exceptions import (
@@ -149,19 +149,6 @@ class Attempt:
     def _report_foreign(self, kvs: Iterable[KeyValue]) -> None:
         if (key := self._find_foreign(kvs)) is not None:
             self._on_foreign(key)
-
-
-def quoted(key: bytes) -> str:
-    """Return a key or a name for a message."""
-    return repr(key.decode(errors="backslashreplace"))
-
-
-def describe_foreign(key: bytes) -> str:
-    """Return the advice for a key that blocks the queue."""
-    return (
-        f"the key {quoted(key)} is in its queue but is not one of its contenders;"
-        " delete that key, or use a name that has no other keys below it"
-    )
 
 
 def _transaction(request: bytes, *, is_read_only: bool = False) -> Call[TxnResponse]:

@@ -92,6 +92,19 @@ def read_turn(response: TxnResponse) -> Turn:
     return Turn(response.header.revision, response.succeeded, found.kvs if found else ())
 
 
+def quoted(key: bytes) -> str:
+    """Return a key or a name for a message."""
+    return repr(key.decode(errors="backslashreplace"))
+
+
+def describe_foreign(key: bytes) -> str:
+    """Return the advice for a key that blocks the queue."""
+    return (
+        f"the key {quoted(key)} is in its queue but is not one of its contenders;"
+        " delete that key, or use a name that has no other keys below it"
+    )
+
+
 def _created_at(key: bytes, revision: int) -> Compare:
     compare = Compare(key)
     compare.target, compare.number = requests.TARGET_CREATE, revision

@@ -230,7 +230,7 @@ COMMANDS: Final = (
         Flag("rev", 0, "mirror only the changes from this revision on; 0 first copies all keys"),
         *STATE_FLAGS,
     )),
-    Command("lock", "<lockname> [exec-command arg1 arg2 ...]",
+    Command("lock", "<lockname> [-- exec-command arg1 arg2 ...]",
             "Hold a lock while a command runs, or until interrupted if no command is given",
             "concurrency.lock.lock", (
         _MAX_WAIT,

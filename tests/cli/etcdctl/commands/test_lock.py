@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.cli.etcdctl.cluster import LEAVES_SOCKETS, Etcdctl, started
+from tests.cli.etcdctl.running import Running
 from tests.harness.cluster import Cluster
 from tests.harness.commands import ETCDCTL
 from tests.harness.deadlines import DEADLINE_S
@@ -33,15 +34,19 @@ def ctl(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Etcdctl]:
 def test_a_waiter_whose_lease_is_gone_does_not_acquire(
     line: str, recipe: str, is_released: bool, ctl: Etcdctl
 ) -> None:
-    ctl("put", "door/holder", "")
+    ctl("del", "--prefix", "door/")
+    holder_key = ctl.hold("door")
     args = [sys.executable, "-m", "etcdpy.cli.etcdctl", "--endpoints", ctl.member.client_url]
     pipe = subprocess.PIPE
     with subprocess.Popen([*args, *line.split()], stdout=pipe, stderr=pipe, text=True) as waiter:
         try:
             wait_until(lambda: ctl("count", "door/") == "2\n", DEADLINE_S, "it waits")
-            ctl("lease", "revoke", ctl("lease", "list").split()[-1])
+            (waiter_key,) = set(ctl("get", "--prefix", "--keys-only", "door/").split()) - {
+                holder_key
+            }
+            ctl("lease", "revoke", waiter_key.removeprefix("door/"))
             if is_released:
-                ctl("del", "door/holder")
+                ctl("del", holder_key)
             output = waiter.communicate(timeout=DEADLINE_S)
         finally:
             waiter.kill()
@@ -57,7 +62,7 @@ def test_max_wait_gives_up_and_leaves_no_key(ctl: Etcdctl) -> None:
     args = [*ETCDCTL, "--endpoints", ctl.member.client_url, "--command-timeout=60s"]
     args += ["lock", "--ttl=600", "gate", "echo", "ran"]
     assert subprocess.check_output([*args, "--max-wait=0"]) == b"ran\n"
-    ctl("put", "gate/holder", "")
+    holder_key = ctl.hold("gate")
     for wait_s in (0, 1.5):
         began_s = time.monotonic()
         result = subprocess.run([*args, f"--max-wait={wait_s}s"], capture_output=True, check=False)
@@ -66,9 +71,36 @@ def test_max_wait_gives_up_and_leaves_no_key(ctl: Etcdctl) -> None:
         assert ctl("count", "gate/") == "1\n"
     with subprocess.Popen([*args, "--max-wait=2m"], stdout=subprocess.PIPE) as waiter:
         wait_until(lambda: ctl("count", "gate/") == "2\n", DEADLINE_S, "it waits")
-        ctl("del", "gate/holder")
+        ctl("del", holder_key)
         assert (waiter.communicate()[0], waiter.returncode) == (b"ran\n", 0)
     assert "negative" in ctl("lock", "--max-wait=-1s", "gate", code=128)
+
+
+@pytest.mark.parametrize("options", [(), ("--ttl=3600",)])
+def test_max_wait_names_a_key_that_is_no_lock(options: tuple[str, ...], ctl: Etcdctl) -> None:
+    ctl("put", "archive/last-run", "monday", *options)
+    with Running(ETCDCTL, [ctl.member.client_url], "lock", "--max-wait=0", "archive", "pwd") as job:
+        code, error = job.end()
+        assert (code, job.out) == (1, "")
+    assert "the key 'archive/last-run'" in error
+    assert ctl("count", "archive/") == "1\n"
+
+
+@pytest.mark.parametrize("held_name", ["busy", "busy/part"])
+def test_a_holder_may_keep_other_keys_under_the_name(held_name: str, ctl: Etcdctl) -> None:
+    ctl.hold(held_name)
+    ctl("put", "busy/progress", "half")
+    with Running(ETCDCTL, [ctl.member.client_url], "lock", "--max-wait=0", "busy", "pwd") as job:
+        assert job.end() == (75, "")
+    ctl("del", "--prefix", "busy/")
+
+
+def test_a_waiter_names_a_key_that_is_no_lock_and_waits_for_it(ctl: Etcdctl) -> None:
+    ctl("put", "stuck/last-run", "monday")
+    with Running(ETCDCTL, [ctl.member.client_url], "lock", "stuck", "echo", "ran") as job:
+        wait_until(lambda: "the key 'stuck/last-run'" in job.err, DEADLINE_S, "the warning")
+        ctl("del", "stuck/last-run")
+        assert (job.end()[0], job.out) == (0, "ran\n")
 
 
 def test_max_wait_does_not_take_an_outage_for_a_held_lock(tmp_path: Path) -> None:

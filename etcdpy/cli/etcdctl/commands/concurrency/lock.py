@@ -6,6 +6,7 @@ Source: spec/v3/etcdctl3.md section 9.
 """
 
 import os
+import sys
 from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
 from threading import Thread
@@ -13,11 +14,13 @@ from time import monotonic
 from typing import Final
 
 from etcdpy.base.go.durations import NS_PER_S
+from etcdpy.base.go.gotext import go_quote
 from etcdpy.cli.etcdctl.client.connection import Client, error_of
 from etcdpy.cli.etcdctl.commands.concurrency.session import Session
 from etcdpy.cli.etcdctl.commands.kv.keys import range_fields, range_lines
 from etcdpy.cli.etcdctl.errors import LOCK_HELD, ArgumentsError, CallError, CtlError
 from etcdpy.cli.etcdctl.invocation import Invocation
+from etcdpy.cli.etcdctl.parsing.late_flags import ADVICE, find_late_flags
 from etcdpy.cli.etcdctl.process.signals import Signals
 from etcdpy.client.core import contention
 from etcdpy.client.core.cancellation import Cancellation
@@ -40,6 +43,7 @@ def lock(invocation: Invocation) -> None:
     options = invocation.options
     if (wait_s := options.number("max-wait") / NS_PER_S) < 0:
         raise ArgumentsError("--max-wait must not be negative")
+    _check_late_flags(invocation)
     deadline_s = monotonic() + wait_s if "max-wait" in options.given else None
     with _acquired(
         invocation, os.fsencode(name), b"", options.number("ttl"), "mutex", deadline_s=deadline_s
@@ -72,6 +76,28 @@ def elect(invocation: Invocation) -> None:
     ):
         _show(invocation, own_key.key)
         session.hold("elect: session expired")
+
+
+def _check_late_flags(invocation: Invocation) -> None:
+    """Reject flags after the command that are of no use to etcdctl. Raises: CtlError."""
+    options = invocation.options
+    late_flags = find_late_flags(invocation.words, tuple(options.flags.values()))
+    if not late_flags:
+        return
+    try:
+        _ = invocation.client
+    except CtlError as error:
+        text = f"{error}\nThe flags after the command were taken for etcdctl's own; {ADVICE}"
+        raise CtlError(text, error.code) from None
+    # Many programs have a -d, so the fallback to --endpoints must not hide that it was misread.
+    domain = late_flags.get("-d")
+    if domain is None:
+        return
+    if domain != options.text("discovery-srv") or not invocation.discovered_endpoints:
+        raise ArgumentsError(
+            f"-d {go_quote(domain)} after the command was taken for etcdctl's --discovery-srv,"
+            f" and gives no endpoints; {ADVICE}"
+        )
 
 
 @contextmanager
@@ -148,15 +174,42 @@ def _wait_for_turn(
 ) -> None:
     """Wait until no older key exists. Raises: CtlError at the deadline, or if our key is gone."""
     request = contention.turn_request(name, own_key)
+    has_deadline = deadline_s is not None
+    reported_key = None
     while True:
-        turn = contention.read_turn(_transact(client, request, has_deadline=deadline_s is not None))
+        turn = contention.read_turn(_transact(client, request, has_deadline=has_deadline))
         if not turn.is_queued:
             raise CtlError(f"{recipe}: session is expired")
         if turn.predecessor is None:
             return
-        if deadline_s is not None and monotonic() >= deadline_s:
+        if deadline_s is None:
+            foreign_key = _find_foreign_owner(client, name, has_deadline=False)
+            if foreign_key and foreign_key != reported_key:
+                print(f"etcdctl: {_describe_blockage(name, foreign_key)}", file=sys.stderr)
+                reported_key = foreign_key
+        elif monotonic() >= deadline_s:
+            if foreign_key := _find_foreign_owner(client, name, has_deadline=True):
+                raise CtlError(_describe_blockage(name, foreign_key))
             raise CtlError("", LOCK_HELD)  # cron would mail a message
         _wait_for_deletion(client, [turn.predecessor, own_key.key], turn.revision + 1, deadline_s)
+
+
+def _find_foreign_owner(client: Client, name: bytes, *, has_deadline: bool) -> bytes | None:
+    """Return the oldest key under the name, if no client is going to release it as a lock.
+
+    Younger keys do not matter yet, because the owner may delete them before it finishes.
+    """
+    request = contention.owner_request(name).encode()
+    for oldest in client.call("KV/Range", request, RangeResponse, has_deadline=has_deadline).kvs:
+        # The holder of a nested lock, such as `name/part`, also releases its key.
+        lock_name = oldest.key.rpartition(b"/")[0]
+        if not oldest.lease or oldest.key != contention.key_of(lock_name, oldest.lease):
+            return oldest.key
+    return None
+
+
+def _describe_blockage(name: bytes, foreign_key: bytes) -> str:
+    return f"{contention.quoted(name)} is blocked: {contention.describe_foreign(foreign_key)}"
 
 
 def _transact(client: Client, request: bytes, *, has_deadline: bool) -> TxnResponse:

@@ -87,7 +87,7 @@ etcdctl watch /app/name -- printenv ETCD_WATCH_VALUE""",
     "snapshot status": "etcdctl snapshot status backup.db -w table",
     "make-mirror": "etcdctl make-mirror --prefix=/app/ --state=mirror.json 10.0.1.1:2379",
     "lock": """etcdctl lock deploy
-etcdctl lock --max-wait=0 report echo working
+etcdctl lock --max-wait=0 report -- echo working
 etcdctl lock deploy -- sh -c 'echo "holding $ETCD_LOCK_KEY"'""",
     "elect": """etcdctl elect scheduler node1
 etcdctl elect --listen scheduler""",
