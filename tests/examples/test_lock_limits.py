@@ -22,7 +22,7 @@ FAST_CLOCK = """cut() { echo >> ticks; echo "$(wc -l < ticks).00"; }"""
 @pytest.mark.parametrize("shell", ["sh -u", "bash"])
 def test_the_script_gives_up_silently_on_a_held_lock(reader: Reader, shell: str) -> None:
     assert reader.cron(f"{shell} lock.sh -n /l echo a -n -w 1").finish() == "a -n -w 1\n"
-    reader.put("/l", "another")
+    reader.curl("-f $raw/l?ttl=3600 -XPUT -d another")
     for option, wait_s in [("-n", 0), ("-w 0", 0), ("-w2", 2)]:
         began_s = time.monotonic()
         assert reader.cron(f"{shell} lock.sh {option} /l echo ran || echo $?").finish() == "75\n"
@@ -33,6 +33,35 @@ def test_the_script_gives_up_silently_on_a_held_lock(reader: Reader, shell: str)
     wait_until(lambda: "after=" in (reader.read("requests") or ""), DEADLINE_S, "the wait")
     reader.curl("-f $raw/l -XDELETE")
     assert waiter.finish() == "7\n"
+
+
+@pytest.mark.parametrize(
+    ("key", "cause"), [("/l/last-run", "is a directory"), ("/l", "has no TTL")]
+)
+def test_the_script_names_a_leftover_that_nothing_releases(
+    reader: Reader, key: str, cause: str
+) -> None:
+    reader.define(FAST_CLOCK)
+    reader.put(key, '"expiration":"dir":true')
+    for option in ("-n", "-w 2"):
+        output = reader.cron(f"lock.sh {option} /l echo ran || echo $?").finish()
+        assert output.startswith(f"lock.sh: /l {cause}")
+        assert output.endswith("; delete it, or use another key\n1\n")
+    waiter = reader.cron("lock.sh /l echo ran")
+    waiter.wait_for(cause)
+    reader.curl("-f $keys/l?recursive=true -XDELETE")
+    assert waiter.finish().splitlines()[1:] == ["ran"]
+
+
+@pytest.mark.parametrize("shell", ["sh", "bash"])
+def test_a_job_gets_the_signals_and_variables_of_the_caller(reader: Reader, shell: str) -> None:
+    for ignored in ("HUP", "INT", "QUIT,TSTP"):
+        caller = f"env --default-signal --ignore-signal={ignored}"
+        job = "grep SigIgn /proc/self/status"
+        expected = reader.cron(f"{caller} {job}").finish()
+        assert reader.cron(f"{caller} {shell} lock.sh /l {job}").finish() == expected
+    line = f"key=a me=b job=c {shell} lock.sh /l printenv key me job"
+    assert reader.cron(line).finish() == "a\nb\nc\n"
 
 
 def test_the_script_rejects_bad_options(machine: Reader) -> None:
@@ -57,7 +86,7 @@ def test_the_script_does_not_take_its_own_key_for_that_of_another(reader: Reader
 
 def test_the_script_examples_of_the_guide_skip_the_job(reader: Reader) -> None:
     assert reader.example("./lock.sh -n").finish() == "reporting\n"
-    reader.put("/locks/report", "another")
+    reader.curl("-f $raw/locks/report?ttl=3600 -XPUT -d another")
     assert reader.example("./lock.sh -n").finish() == ""
     reader.define("date() { echo 2030-01-01; }")
     assert [reader.example("/raw/once/").finish() for _ in range(2)] == ["reporting\n", ""]
