@@ -3,7 +3,7 @@
 import ssl
 
 from etcdpy.cli.etcdctl.errors import ArgumentsError
-from etcdpy.http.tls.contexts import ClientTls
+from etcdpy.http.tls.building import client_context
 from etcdpy.http.tls.settings import TlsError, TlsSettings
 
 
@@ -16,6 +16,7 @@ def make_tls_context(
     """
     settings = TlsSettings(cert, key, cacert, is_self_signed=skips_verification)
     try:
-        return ClientTls(settings, is_blocking=True).context()
+        # `ClientTls` would import `logging`, which costs start-up time, to reload the files.
+        return client_context(settings, is_blocking=True)
     except TlsError as error:
         raise ArgumentsError(str(error)) from error
