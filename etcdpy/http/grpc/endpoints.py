@@ -131,10 +131,11 @@ def context_for(endpoint: Endpoint, tls: "ssl.SSLContext | None") -> "ssl.SSLCon
 
 def tls_or_default(tls: "ssl.SSLContext | None") -> "ssl.SSLContext":
     """Return `tls`, or else a new context that trusts the system's CAs."""
-    from etcdpy.http.tls.contexts import ClientTls  # noqa: PLC0415 - it imports ssl
+    from etcdpy.http.tls.building import client_context  # noqa: PLC0415 - it imports ssl
+    from etcdpy.http.tls.settings import NO_SETTINGS  # noqa: PLC0415 - only TLS needs it
 
     # An event loop can use this kind of context too: it loads the verifier on demand.
-    return tls or ClientTls(is_blocking=True).context()
+    return tls or client_context(NO_SETTINGS, is_blocking=True)
 
 
 def check_protocol(agreed: str | None) -> None:

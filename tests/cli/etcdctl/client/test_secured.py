@@ -2,6 +2,8 @@
 
 import gc
 import os
+import subprocess
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -47,6 +49,16 @@ def test_the_server_certificate_is_verified(member: SecureMember, files: Files) 
         " pass the CA file with --cacert\n"
         "Error: context deadline exceeded\n",
     )
+
+
+def test_a_request_over_tls_does_not_import_logging(member: SecureMember, files: Files) -> None:
+    """That import would delay every command."""
+    command = [sys.executable, "-X", "importtime", "-m", "etcdpy.cli.etcdctl", "get", "k"]
+    command += [f"--endpoints={member.client_url}", f"--cacert={files.authority.path}"]
+    command += [f"--cert={files.client.cert}", f"--key={files.client.key}", "--command-timeout=1m"]
+    imports = subprocess.run(command, capture_output=True, text=True, check=True).stderr.split()
+    assert "ssl" in imports
+    assert "logging" not in imports
 
 
 def test_a_missing_client_certificate_or_https_scheme_is_explained(
