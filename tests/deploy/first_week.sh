@@ -22,7 +22,7 @@ home "a fourth machine" Started: "$(block 'Set up a machine later' 1 $page)"
 soon 1 "which is a standby" 1 "$login; etcdctl cluster status | grep -c 'ready to take over'"
 gives 1 "the edits have stayed" "5000 2h 10.0.1.13:2380" '. /etc/etcdpy.env; echo $ETCD_SNAPSHOT_COUNT $ETCD_AUTO_COMPACTION_RETENTION ${ETCD_JOIN##*/}'
 
-home "a renewal" "needs no restart" "$(block 'Renew the certificates' 1 runbooks/certificates)"
+home "a renewal" Updated: "$(block 'Renew the certificates' 1 runbooks/certificates)"
 home "the new certificate is served" same 'openssl s_client -connect 10.0.1.11:2379 2>/dev/null | openssl x509 | cmp - prod/10.0.1.11/member.pem; echo same'
 
 home "an accident" delete 'for i in 1 2 3 4 5; do curl -fsK prod/root.curl https://10.0.1.10:2379/v2/raw/config/$i -XPUT -d $i; done; sleep 3
@@ -39,7 +39,7 @@ home "with the application's user" 5 'curl -fs --cacert prod/ca.pem -u app:secre
 
 on 3 'systemctl stop etcdpy; ip address del 10.0.1.12/24 dev eth0; ip address add 10.0.1.22/24 dev eth0'; machine_at[10.0.1.22]=3
 home "a new address" 5 "$(block Steps 1 runbooks/change-address)
-  $(install_all 10.0.1.22 10.0.1.10 10.0.1.11 10.0.1.13); ssh root@10.0.1.22 systemctl start etcdpy; $(read_key 10.0.1.22 config/5)"
+  $(install_all 10.0.1.22); ssh root@10.0.1.22 systemctl start etcdpy; $(loop_of 10.0.1.10 10.0.1.11 10.0.1.22 10.0.1.13); $(read_key 10.0.1.22 config/5)"
 soon 1 "which is registered" 1 "$login; etcdctl member list | grep -c https://10.0.1.22:2380"
 machines="10.0.1.10 10.0.1.11 10.0.1.22 10.0.1.13"
 
@@ -48,9 +48,9 @@ home "a lost password: step 1" "" "echo 'a new password' >prod/root-password; $(
 runs 1 "a lost password: step 2" "$(block Steps 2 $runbook)"
 home "a lost password: step 3" "" "$(block Steps 3 $runbook)"
 runs 1 "a lost password: step 4" "$(block Steps 4 $runbook)"
-home "both APIs have the new one" root "$(install_all $machines); . prod/root.sh; ETCDCTL_API=2 etcdctl user list; etcdctl user list"
+home "both APIs have the new one" root "$(loop_of $machines); . prod/root.sh; ETCDCTL_API=2 etcdctl user list; etcdctl user list"
 home "a change of the password" root "echo another >new; { $(block 'Change the root password' 1 guides/secure | sed '2s/$/ <new/; 3s/^/cat new new | /')
-  }; mv new prod/root-password; etcdpy init prod; $(install_all $machines); . prod/root.sh; ETCDCTL_API=2 etcdctl user list; etcdctl user list"
+  }; mv new prod/root-password; etcdpy init prod; $(loop_of $machines); . prod/root.sh; ETCDCTL_API=2 etcdctl user list; etcdctl user list"
 
 home "client certificates" /services/web "$(block 'Require client certificates' 1 guides/secure)
   $(loop_of $machines); $(block 'Require client certificates' 2 guides/secure)"

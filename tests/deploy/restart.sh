@@ -4,7 +4,7 @@
 #   restart.sh CHECKOUT
 # SECTIONS="..." selects from `every` below. Each section has its own machines, and JOBS of them run side by side.
 # Each section ends with "SECTION: N of M checks hold". Exit 0 only where all do.
-every='upgrade setting machines mistakes first forms'
+every='upgrade setting machines mistakes renewal authority files first forms'
 if [ -z "${SECTION:-}" ]; then
   . "$(dirname "$0")/machines.sh"; prepare
   once sudo sh -c 'apt-get -o APT::Sandbox::User=root download sudo && mv sudo_*.deb sudo.deb'
@@ -40,7 +40,7 @@ provide() {
   local i
   for i; do
     add_machine $i
-    if [ $name = upgrade ]; then on $i 'tar -C /opt -x'; else on $i "tar -C /opt -x etcdpy-new; ln -s $new /opt/etcdpy"; fi <"$BUILDS"
+    if [[ $name =~ upgrade|renewal ]]; then on $i 'tar -C /opt -x'; else on $i "tar -C /opt -x etcdpy-new; ln -s $new /opt/etcdpy"; fi <"$BUILDS"
     on $i 'mkdir -p .ssh; cat >.ssh/authorized_keys; systemctl start ssh systemd-user-sessions' <key.pub
   done
 }
@@ -86,6 +86,13 @@ interrupted() {
   kill_at=10.0.1.11 kill_if=$3 ends "$1, interrupted" "Restarted 137" "$2"
   ends "$1, continued" "Nothing ${4:-Restarted} Restarted 0" "$2"
   repeated "$1" "$2"
+}
+
+undo='sed -i /LISTEN_CLIENT/d prod/cluster.env; etcdpy init prod'
+printed_renewal='etcdpy init prod --renew >printed; eval "$(sed -n "/(for/,/done)/p" printed)"'
+on_path() { check "$1" "$(each "$login; command -v etcdctl python3; etcdpy --version >/dev/null || echo broken")" "$(each "echo $2/etcdctl $3/python3")"; }
+serves_new_certificates() {
+  home "$1" same "for ip in $three; do openssl s_client -connect \$ip:2379 2>/dev/null | openssl x509 | cmp - prod/\$ip/member.pem; done; echo same"
 }
 
 section_first() {
@@ -146,6 +153,7 @@ section_upgrade() {
   refused "a rollback" "$rollback"
   # systemd finishes a restart that has begun.
   interrupted "a rollback" "$rollback" '! systemctl -q is-active etcdpy' Nothing; run_from $old $old $old
+  on_path "the commands after a rollback" /etc/etcdpy/bin /usr/bin
   voting 1 "three voters"
   touch load.stop; timeout 120 tail --pid $load -f /dev/null
   check "the writes, events and lease of the load" "$(tail -1 load.log)" "nothing is lost"
@@ -153,13 +161,12 @@ section_upgrade() {
 
 section_mistakes() {
   cluster; set_to ETCD_LISTEN_CLIENT_URLS=https://127.0.0.1:2379
-  local before=$(processes) back try ip
+  local before=$(processes) try ip
   for try in once twice; do ends "a setting that cuts off the clients, $try" 1 "$loop"; says "does not respond at https://10.0.1.10:2379"; done
-  back=$(sed -n 's/.*To go back, run as root on this machine: //p' <<<"$output")
+  says "undo it in the cluster's folder"
   changes_nothing "and on the other machines" 1 "$(loop_of 10.0.1.11 10.0.1.12)"
   check "which keep running" "$(processes | cut -d' ' -f2-)" "${before#* }"
-  ends "the printed line goes back" "Restarted 0" "ssh root@10.0.1.10 ${back@Q}"
-  repeated "the corrected folder" "sed -i /LISTEN_CLIENT/d prod/cluster.env; etcdpy init prod; $loop"
+  ends "the corrected folder" "Restarted Nothing Nothing 0" "$undo; $loop"; repeated "the corrected folder" "$loop"
 
   set_to ETCD_SNAPSHOT_COUNT=5000
   ends "three runs at once" "Restarted Restarted Restarted 0" "$(for ip in $three; do echo "$(loop_of $ip) &"; done) wait"
@@ -167,6 +174,74 @@ section_mistakes() {
   check "restart one member at a time" "$(each 'systemctl show etcdpy -p ActiveExitTimestampMonotonic,ActiveEnterTimestampMonotonic' |
     tr ' ' '\n' | sort -nt= -k2 | grep -oE 'Exit|Enter' | xargs)" "Exit Enter Exit Enter Exit Enter"
   use ETCD_SNAPSHOT_COUNT=5000 "1 1 1"
+}
+
+# A line that has failed stays in cluster.env, on machines that the previous release has installed.
+section_renewal() {
+  local old_init="PYTHONPATH=$(previous) python -P -m etcdpy init prod" bad=ETCD_LISTEN_CLIENT_URLS=http://0.0.0.0:2379 back others
+  local saved='test -e /etc/etcdpy/.generated/before && echo yes || echo no'
+  provide 1 2 3
+  ends "the previous release" "Started Started Started 0" "$old_init $three $init_flags; $loop"; serve
+  on_path "which puts its Python on the PATH" /opt/etcdpy/bin /opt/etcdpy/bin
+  ends "a bad line" 1 "echo $bad >>prod/cluster.env; $old_init; $loop"
+  back=$(sed -n 's/.*To go back, run as root on this machine: //p' <<<"$output")
+  ends "its way back repairs only the machine" "Restarted 0" "ssh root@10.0.1.10 ${back@Q}"
+  ends "a renewal stops at the first machine" 1 "$printed_renewal"
+  check "which alone has the line" "$(each "grep -cx $bad /etc/etcdpy.env")" "1 0 0"
+  check "and the saved copies" "$(each "$saved")" "yes no no"
+  ends "an upgrade with the corrected folder" "Restarted Restarted Restarted 0" "$undo; $(upgrade_loop $new)"
+  check "deletes the copies" "$(each "$saved")" "no no no"
+  on_path "and takes Python off the PATH" /etc/etcdpy/bin /usr/bin
+
+  set_to $bad; others=$(processes | cut -d' ' -f2-)
+  ends "the bad line again" 1 "$loop"; says "undo it in the cluster's folder"
+  ends "a renewal stops there too" 1 "$printed_renewal"; says "undo it in the cluster's folder"
+  check "and spreads nothing" "$(each "grep -cx $bad /etc/etcdpy.env; $saved")" "1 no 0 no 0 no"
+  ends "the undo" "Restarted Updated Updated 0" "$undo; $loop"
+  ends "a renewal after it" "Updated Updated Updated 0" "$printed_renewal"
+  serves_new_certificates "the new certificates are served"
+  check "the other members have kept running" "$(processes | cut -d' ' -f2-)" "$others"
+}
+
+section_authority() {
+  local renewal=$(block 'Renew the certificates' 1 runbooks/certificates) updated="Updated Updated Updated 0" restarted="Restarted Restarted Restarted 0"
+  local give_ca='cp prod/ca.pem new; mv new client-ca.pem'
+  cluster
+  ends "a second CA" "$updated" "etcdpy init next 127.0.0.1; cat next/ca.pem >>prod/ca.pem; etcdpy init prod; $give_ca; $loop"
+  ends "its certificates" "$updated" "cp next/ca-key.pem prod; $renewal"
+  ends "without the first CA" "$updated" "cp next/ca.pem prod; etcdpy init prod; $give_ca; $loop"
+
+  home "a lost folder" "" "rm -r prod; $(block Steps 1 runbooks/lost-folder); $give_ca"
+  # A restarted member makes new connections, so it needs a certificate that the others trust already.
+  set_to ETCD_SNAPSHOT_COUNT=5000
+  ends "is installed, even with a restart" "$restarted" "$(block Steps 2 runbooks/lost-folder)"
+  ends "and renewed" "$updated" "$renewal"; serves_new_certificates "with the new CA"
+
+  set_to ETCD_SNAPSHOT_COUNT=6000
+  ends "the form for expired certificates" 0 "$(block 'If they have already expired' 1 runbooks/certificates)"; says "install 10.0.1.12 --restart"
+  ends "and the loop after it" "$restarted" "$loop"
+}
+
+section_files() {
+  local drop_in=/etc/systemd/system/etcdpy.service.d/data.conf unit=prod/10.0.1.10/etcdpy.service edit
+  cluster
+  changes_nothing "a unit with another data directory" 1 "sed -i s,etcdpy/data,etcdpy/own, $unit; $loop"; says "starts empty. Nothing was changed"
+  home "which is undone" "" "sed -i s,etcdpy/own,etcdpy/data, $unit"
+  on 1 "mkdir -p ${drop_in%/*}; echo 'ETCD_DATA_DIR=/var/lib/etcdpy/own' >/etc/other.env; cp /etc/etcdpy.env kept.env"
+  for edit in "printf '[Service]\nEnvironment=ETCD_DATA_DIR=%%S/etcdpy/own\n' >$drop_in" "printf '[Service]\nEnvironmentFile=-/etc/other.env\n' >$drop_in" \
+    "echo 'ETCD_DATA_DIR = /var/lib/etcdpy/own' >>/etc/etcdpy.env"; do
+    on 1 "$edit"; changes_nothing "$edit" 1 "$loop"; says "move it to /var/lib/etcdpy/own,"
+    on 1 "rm -f $drop_in"
+  done
+  on 1 'cp kept.env /etc/etcdpy.env'
+
+  on 1 'cat >compare.py' <"$src/tests/deploy/compare_variables.py"
+  gives 1 "random files mean the same to systemd" same "$new/bin/python compare.py"
+
+  set_to ETCD_SNAPSHOT_COUNT=5000
+  home "a new password" "" ". prod/root.sh; printf 'other\nother\n' | etcdctl user passwd root; echo other | ETCDCTL_API=2 etcdctl user passwd root"
+  changes_nothing "which the folder lacks" 1 "$loop"; says "rejects the root password in 10.0.1.10/root-password"
+  ends "until it is written there" "Restarted Restarted Restarted 0" "echo other >prod/root-password; etcdpy init prod; $loop"
 }
 
 section_forms() {

@@ -40,14 +40,14 @@ home "a new folder is refused" lost-folder.md "rm -r prod; etcdpy init prod $thr
 runbook=runbooks/lost-folder
 home "a lost folder is rebuilt" ETCD_BACKUP_URL=/mnt/etcdpy-backup "$(block Steps 1 $runbook | sed 's/10.0.1.12/& 10.0.1.13/'); cp prod/ca.pem new; mv new client-ca.pem"
 home "and changes no setting" "is healthy" "{ $(block Steps 2 $runbook | sed 's/10.0.1.12/& 10.0.1.13/')
-  } | tee out; ! grep -E 'Changed|systemctl restart' out || exit 1; . prod/root.sh; etcdctl --command-timeout 60s --dial-timeout 60s endpoint health"
+  } | tee out; ! grep -E 'Changed|Restarted:' out || exit 1; . prod/root.sh; etcdctl --command-timeout 60s --dial-timeout 60s endpoint health"
 
-home "a renewal" "needs no restart" "$(block 'Renew the certificates' 1 runbooks/certificates); $(install_all 10.0.1.13)"
+home "a renewal" Updated: "$(block 'Renew the certificates' 1 runbooks/certificates); $(loop_of 10.0.1.13)"
 for i in 1 2 3 4; do reboot $i; soon $i "machine $i starts its member after a reboot" active "$(state)"; done
 voting 1 "three voters"
 
 home "the fourth machine leaves" "removed from cluster" ". prod/root.sh; ssh root@10.0.1.13 systemctl stop etcdpy
-  etcdctl member remove \$(etcdctl member list | grep 10.0.1.13 | cut -d, -f1); etcdpy init prod --remove 10.0.1.13; $(install_all $three)"
+  etcdctl member remove \$(etcdctl member list | grep 10.0.1.13 | cut -d, -f1); etcdpy init prod --remove 10.0.1.13; $loop"
 runs 4 "and is retired" "$(block 'Retire a machine' 1 guides/members)"
 gives 4 "without a secret" "" "grep -rlF -e $(cat workstation/prod/root-password) -e $(cat workstation/prod/token) -e $(cat workstation/prod/backup.key) \
   /etc /root /var/lib; find /var/lib/etcdpy /etc/systemd/system -mindepth 1 -path '*etcdpy*'"

@@ -54,7 +54,7 @@ _REASONS = {
             *("--backup-url", "user add", "etcdpy verify", "--data default", "prod 10.0.1.13"),
         ),
         "docs/guides/secure.md": ("user passwd", "--client-cert-auth", "app-key.pem"),
-        "docs/runbooks/certificates.md": ("--renew",),
+        "docs/runbooks/certificates.md": ("--restart ||",),
         "docs/runbooks/change-address.md": ("--remove",),
         "docs/runbooks/reset-root-password.md": (
             "--client root",
@@ -67,6 +67,9 @@ _REASONS = {
         "docs/start/production-cluster.md": ("cluster.env",),
         "docs/guides/members.md": ("uninstall",),
         "docs/runbooks/lost-folder.md": ("etcdpy init", "etcdpy install"),
+    },
+    "needs systemd; tests/deploy/restart.sh runs it": {
+        "docs/runbooks/certificates.md": ("install $ip ||",)
     },
     "tests/deploy/test_package.py tests its files": {
         "docs/start/install.md": ("make package", "tar -C")

@@ -73,7 +73,7 @@ def write_cluster(
         _write_credentials(folder, plan, address, authority, shared)
         cron.write(folder / address, plan)
         changes.notes.extend(
-            _write_settings(folder / address, plan, variables.parse(settings.text))
+            _write_settings(folder / address, plan, variables.parse_as_written(settings.text))
         )
         if _read_files(folder / address) != before:
             changes.machines.append(address)

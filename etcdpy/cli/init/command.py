@@ -57,7 +57,7 @@ def _run(invocation: Invocation) -> int:
             for one in parse_addresses(values["remove"])
             if one not in old.machines
         ),
-        *_list_warnings(old, plan, changes, variables.parse(shared.text)),
+        *_list_warnings(old, plan, changes, variables.parse_as_written(shared.text)),
         *(["The existing certificates stay as they are. To replace them, add --renew."] * is_late),
         *_list_steps(
             folder,
@@ -196,11 +196,17 @@ def _list_steps(
         lines += [f"  etcdpy run {place}/{one} &" for one in machines]
     else:
         host = '"root@[$ip]:"' if any(":" in one for one in plan.machines) else "root@$ip:"
-        # If the certificates have expired, the first member cannot serve before the second has its.
-        install = f"ssh root@$ip {PROGRAMS}/etcdpy install $ip" + " --restart" * (not is_renewal)
-        upgrade = f"Machines with an older release need the loop in {MANUAL}/guides/upgrade.md."
-        lines = [
-            *[upgrade] * (not is_new and not is_renewal),
+        install = f"ssh root@$ip {PROGRAMS}/etcdpy install $ip --restart"
+        lines = []
+        if not is_new:
+            lines.append(
+                f"Machines with an older release need the loop in {MANUAL}/guides/upgrade.md."
+            )
+        if is_renewal:
+            # The first member then cannot serve before the second has its certificate.
+            page = f"{MANUAL}/runbooks/certificates.md#if-they-have-already-expired"
+            lines.append(f"If the members' certificates have already expired, follow {page}.")
+        lines += [
             "Copy each machine's folder to it, and install it there:",
             f"  (for ip in {' '.join(plan.machines)}; do",
             f"      scp -r {place}/$ip {host} && {install} || exit",

@@ -1,17 +1,18 @@
 """`etcdpy install`: installs a machine's folder as a systemd service."""
 
-import shutil
+import shlex
 from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Final
 
 from etcdpy.base.errors import ConfigError
 from etcdpy.base.manual import MANUAL
+from etcdpy.base.progress import printable
 from etcdpy.cli.common.command import Command, Invocation
 from etcdpy.cli.common.flags import Flag
 from etcdpy.cli.init import restart, running, service
 from etcdpy.cli.init.files import PREVIOUS, explaining_os_errors, locking
-from etcdpy.cli.init.installation import BEFORE, Installation
+from etcdpy.cli.init.installation import Installation
 from etcdpy.cli.init.service import PREPARED, SETTINGS, UNIT
 from etcdpy.cli.init.templates import PROGRAMS, SECRETS
 from etcdpy.server.settings.sources import UsageError
@@ -35,7 +36,6 @@ def _run(invocation: Invocation) -> int:
             edits = f" {SETTINGS} differs from the folder in {', '.join(change.edits)}."
             print(restart.converge(change, flags) + edits * bool(change.edits))
             return 0
-        shutil.rmtree(BEFORE, ignore_errors=True)
         has_changed = change.write()
         change.start_if_new()
         print(_await_start() if change.must_start else _describe(change, has_changed=has_changed))
@@ -59,7 +59,8 @@ def _describe(change: Installation, *, has_changed: bool) -> str:
     with suppress(PermissionError):  # in a container, root may not inspect the process
         if not running.is_outdated(state, change.new):
             return "The member needs no restart."
-    return "To use them, run on one machine at a time: systemctl restart etcdpy"
+    command = shlex.join([f"{PROGRAMS}/etcdpy", "install", str(change.folder), "--restart"])
+    return printable(f"To use them, run on one machine at a time: {command}")
 
 
 COMMAND: Final = Command(

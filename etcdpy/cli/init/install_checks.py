@@ -63,7 +63,6 @@ def check_settings(
     if new != old:
         place = f"{folder / SETTINGS.name} or {SETTINGS}"
         yield from validate(new, place, [new if is_held else old])
-    yield from list_unfinished(folder, old, new)
     if names := ", ".join(name for name in ACCESS if old.get(name) and not new.get(name)):
         yield f"the settings no longer have {names}. That changes who may connect."
     if names := ", ".join(_list_lost_names(folder)):

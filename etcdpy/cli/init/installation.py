@@ -12,7 +12,15 @@ from typing import Any, Final
 
 from etcdpy.base.errors import ConfigError
 from etcdpy.base.progress import printable
-from etcdpy.cli.init import cron, install_checks, running, service, variables
+from etcdpy.cli.init import (
+    command_links,
+    cron,
+    install_checks,
+    running,
+    service,
+    unit_files,
+    variables,
+)
 from etcdpy.cli.init.backup_directory import BackupDirectory
 from etcdpy.cli.init.files import (
     GENERATED,
@@ -33,13 +41,13 @@ from etcdpy.store.disk.files import OsFiles
 
 #: The same on all machines, because the members share the backup's files.
 USER_ID: Final = 2379
-#: What worked before a restart, until that has succeeded.
-BEFORE: Final = Path(SECRETS, GENERATED, "before")
 
 _USER: Final = "etcdpy"
 _ADMIN_FILES: Final = ("root-key.pem", "root.pem")
 #: Exists until the first installation has started the member, so that the next run can finish it.
 _UNSTARTED: Final = Path(SECRETS, GENERATED, "unstarted")
+#: 0.8.0 kept old settings here. Installing those again could lead the member away from its data.
+_SAVED_BY_0_8: Final = Path(SECRETS, GENERATED, "before")
 _NO_CHANGE: Final = (
     f"No file has changed. If you have edited {SHARED}, run etcdpy init, and copy the folder again."
 )
@@ -69,16 +77,17 @@ class Installation:
         self.edits = variables.compare(texts[1], read_text(folder / SETTINGS.name))
         is_affected = running.is_affected(state, variables.compare(*texts))
         self.needs_restart = is_affected or old_unit != new_unit
-        for warning in install_checks.check_settings(
-            folder, self.old, self.new, is_held=self._is_held
-        ):
+        replaced = {SETTINGS: texts[1]} if texts[0] != texts[1] else {}
+        #: All variables with which systemd would start the member now, and after `write`.
+        self.loaded = unit_files.read_environment(old_unit, {}, state["Environment"])
+        self.upcoming = unit_files.read_environment(new_unit, replaced)
+        for warning in self._list_warnings(texts[1]):
             print(printable(f"Warning: {warning}"))
 
     @property
     def has_data(self) -> bool:
         """Whether the member would start with data."""
-        settings = service.parse_unit_settings(self.state) | self.new
-        return Path(settings.get("ETCD_DATA_DIR") or DATA, "member").exists()
+        return Path(self.upcoming.get("ETCD_DATA_DIR") or DATA, "member").exists()
 
     def list_changes(self) -> list[Path]:
         """Return the files that `write` would change."""
@@ -86,6 +95,7 @@ class Installation:
         for source, path in self._list_credentials():
             if not path.exists() or path.read_bytes() != source.read_bytes():
                 paths.append(path)
+        paths += command_links.list_missing()
         return paths + [cron.PATH] * cron.would_change(self.folder)
 
     def read_login(self) -> dict[str, str]:
@@ -107,7 +117,9 @@ class Installation:
         if self._data is not None:
             _bring_data(Path(self._data), user)
         self._data_lock.close()
+        shutil.rmtree(_SAVED_BY_0_8, ignore_errors=True)
         notes = [*_install_credentials(folder, user)]
+        notes += command_links.install()
         # Before the settings, because after an interruption those look as if nothing were due.
         if self.must_start:
             write_file(_UNSTARTED, b"")
@@ -128,6 +140,17 @@ class Installation:
         if self.must_start:
             service.systemctl("start", "--no-block", "etcdpy")
         _UNSTARTED.unlink(missing_ok=True)
+
+    def _list_warnings(self, settings_text: str) -> Iterator[str]:
+        """Raises: ConfigError if the settings become invalid."""
+        folder = self.folder
+        yield from install_checks.check_settings(folder, self.old, self.new, is_held=self._is_held)
+        yield from install_checks.list_unfinished(folder, self.loaded, self.upcoming)
+        for name in variables.list_after_continued_comments(settings_text):
+            yield (
+                f"systemd before 254 ignores {name} in {SETTINGS}, because the comment above it"
+                " ends with a backslash. Remove that."
+            )
 
     def _list_credentials(self) -> list[tuple[Path, Path]]:
         pairs = ((self.folder / name, path) for name, path in CREDENTIALS.items())
@@ -228,12 +251,23 @@ def _install_settings(folder: Path) -> Iterator[str]:
                 )
         elif old != new:
             lines.append(f"Changed {path}.")
-        yield from update_file(path, read_text(folder / path.name), Path(SECRETS), mode) + lines
+        kept_edits = update_file(path, _read_from(folder, path), Path(SECRETS), mode)
+        if path == PROFILE and read_text(path) != new:  # an edited script gets the new PATH too
+            write_file(path, new.encode(errors="surrogateescape"), mode)
+        yield from kept_edits + lines
+
+
+def _read_from(folder: Path, path: Path) -> str:
+    """Return the folder's text for an installed file."""
+    text = read_text(folder / path.name)
+    return command_links.put_on_path(text) if path == PROFILE else text
 
 
 def _preview(folder: Path, path: Path) -> tuple[str, str]:
     """Return the text of an installed file, and the text that it is going to have."""
-    new, _ = preview_file(path, read_text(folder / path.name), Path(SECRETS))
+    new, _ = preview_file(path, _read_from(folder, path), Path(SECRETS))
+    if path == PROFILE:
+        new = command_links.put_on_path(new)
     return read_text(path) if path.exists() else "", new
 
 

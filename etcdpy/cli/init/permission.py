@@ -8,12 +8,14 @@ import time
 from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
+from pathlib import Path
 from typing import Final
 from urllib.parse import urlsplit
 
 from etcdpy.base.condition import State
 from etcdpy.base.errors import FatalError
 from etcdpy.base.go.os_errors import describe_error
+from etcdpy.base.manual import MANUAL
 from etcdpy.base.progress import printable
 from etcdpy.cli.common import http1
 from etcdpy.cli.etcdctl.client.connection import Client, SecurityConfig
@@ -34,14 +36,26 @@ PATIENCE_S: Final = 20.0
 QUEUE_S: Final = 150.0
 #: More than a member's default request timeout, after which it says why it has no quorum.
 _REQUEST_TIMEOUT_S: Final = 10.0
+#: The loop stops at its first failure, so it never reaches the others by itself.
+REPAIR_OTHERS: Final = (
+    "If other members keep failing, copy the corrected folders to their machines, run this command"
+    " on each of them even if it fails on one, and then run the loop again"
+)
+_WRONG_PASSWORD: Final = "authentication failed, invalid user ID or password"
 _NOT_READY: Final = "is not ready"
 _TAKEN: Final = f"another restart is under way, or was interrupted within {LEASE_TTL_S} s"
 
 
 class Permission:
-    """One member's permission to stop. `login` has etcdctl's variables."""
+    """One member's permission to stop. `login` has etcdctl's variables.
 
-    def __init__(self, settings: Mapping[str, str], login: Mapping[str, str]) -> None:
+    `password_file` is where the password in `login` comes from.
+    """
+
+    def __init__(
+        self, settings: Mapping[str, str], login: Mapping[str, str], password_file: Path
+    ) -> None:
+        self._password_file = password_file
         self._name, self._login = settings.get("ETCD_NAME", ""), login
         self.own_url = settings.get("ETCD_ADVERTISE_CLIENT_URLS", "").split(",")[0]
         hosts = (urlsplit(url).hostname for url in settings.get("ETCD_JOIN", "").split(","))
@@ -64,7 +78,8 @@ class Permission:
             if is_dry_run or time.monotonic() - began_s > limit_s:
                 raise FatalError(
                     f"the member may not stop: {obstacle}. Nothing was changed. Repair the other"
-                    " members first, or add --allow-downtime if the cluster may stop serving"
+                    " members first, or add --allow-downtime if the cluster may stop serving."
+                    f" {REPAIR_OTHERS}"
                 )
             if obstacle != shown:
                 print(printable(f"Waiting, because {(shown := obstacle)}."), flush=True)
@@ -91,7 +106,7 @@ class Permission:
         return "" if response.status == 200 else f"{verb} at {url}: {text}"
 
     def _attempt(self, *, is_dry_run: bool) -> str:
-        """Return the obstacle, or ""."""
+        """Return the obstacle, or "". Raises: FatalError if the password is wrong."""
         for url in self._urls:
             if not (fault := self.probe(url, "/readyz?exclude=data_corruption")):
                 self._voter_url = url
@@ -110,6 +125,13 @@ class Permission:
                 rows = ReportSource(client, (user, password), is_v2_required=False).fetch(1, "")
                 return find_obstacle(self._name, [*pool.map(self._examine, rows["members"])])
         except CtlError as error:
+            if _WRONG_PASSWORD in str(error):  # neither waiting nor downtime is the remedy
+                raise FatalError(
+                    f"the cluster rejects the root password in {self._password_file}. Nothing was"
+                    " changed. Write the current one into root-password in the cluster's folder,"
+                    " and run etcdpy init and the loop again. If it is lost, see"
+                    f" {MANUAL}/runbooks/reset-root-password.md"
+                ) from None
             return f"{url} cannot grant that: {error}"
 
     def _lock(self, client: Client) -> bool:

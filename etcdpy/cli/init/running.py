@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
-from etcdpy.cli.init import variables
+from etcdpy.cli.init import unit_files, variables
 from etcdpy.cli.init.builds import PROGRAM
 from etcdpy.cli.init.files import GENERATED, read_text
 from etcdpy.cli.init.service import SETTINGS, UNIT
@@ -27,7 +27,7 @@ def is_outdated(state: Mapping[str, str], settings: Mapping[str, str]) -> bool:
     """Return whether the installed unit or these installed settings differ from the process's."""
     if OUTDATED.exists() and read_text(OUTDATED) == state["InvocationID"]:
         return True
-    if any(_is_newer(Path(one), state) for one in (str(UNIT), *state["DropInPaths"].split())):
+    if any(_is_newer(path, state) for path in (UNIT, *unit_files.list_drop_ins())):
         return True
     if not _is_newer(SETTINGS, state):
         return False  # a drop-in explains any difference

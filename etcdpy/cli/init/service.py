@@ -1,7 +1,6 @@
 """Where an installed member's files are, and the state of its systemd service."""
 
 import os
-import re
 import shutil
 import subprocess
 import time
@@ -10,7 +9,6 @@ from pathlib import Path
 from typing import Final
 
 from etcdpy.base.errors import ConfigError, FatalError
-from etcdpy.cli.init import variables
 from etcdpy.cli.init.files import GENERATED
 from etcdpy.cli.init.templates import SECRETS, STATE, TOKEN
 
@@ -52,7 +50,7 @@ POLL_S: Final = 0.5
 _STOP_TIMEOUT_S: Final = 120.0
 _PROPERTIES: Final = (
     "ActiveState,Result,StatusText,NRestarts,InvocationID,UnitFileState,MainPID,Environment,"
-    "DropInPaths,ExecMainStartTimestampMonotonic"
+    "ExecMainStartTimestampMonotonic"
 )
 
 
@@ -64,13 +62,12 @@ def require_systemd(problem: str) -> None:
 
 def read_state() -> dict[str, str]:
     """Return the service's properties. Raises: FatalError."""
-    found = variables.parse(systemctl("show", f"-p{_PROPERTIES}", "etcdpy"))
-    return dict.fromkeys(_PROPERTIES.split(","), "") | found
-
-
-def parse_unit_settings(state: dict[str, str]) -> dict[str, str]:
-    """Return the settings in the unit and its drop-ins. Those in `SETTINGS` override them."""
-    return dict(re.findall(r'\b(ETCD_\w+)=([^\s"]*)', state["Environment"]))
+    state = dict.fromkeys(_PROPERTIES.split(","), "")
+    for line in systemctl("show", f"-p{_PROPERTIES}", "etcdpy").split("\n"):
+        name, _, value = line.partition("=")
+        if name in state:
+            state[name] = value
+    return state
 
 
 def is_stopped(state: dict[str, str]) -> bool:

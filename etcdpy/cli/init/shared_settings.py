@@ -83,16 +83,16 @@ def prepare(folder: Path, plan: Plan, old: Plan, flags: Mapping[str, str]) -> Sh
     notes = [*_check_lines(path, text)]
     machines = _read_machines(folder, [*dict.fromkeys([*old.machines, *plan.machines])])
     existing = [variables.parse(machine.current) for machine in machines.values()]
-    if edits := _find_common_edits(machines, old, variables.parse(text)):
+    if edits := _find_common_edits(machines, old, variables.parse_as_written(text)):
         if edits.get(_BACKUP_URL) and not any(own.get(_BACKUP_KEY) for own in existing):
             edits[_BACKUP_KEY] = ""  # a key would not fit the existing backup
-        text = variables.assign(text, edits)
+        text = variables.assign_as_written(text, edits)
         lines = [variables.render_for_display(*one) for one in edits.items()]
         notes.append(
             "\n  ".join([f"All machines have these edits, so {path} has them now:", *lines])
         )
     text = _apply_flags(text, flags)
-    shared, results = variables.parse(text), {}
+    shared, results = variables.parse_as_written(text), {}
     for address in dict.fromkeys([*plan.machines, *machines]):
         result = templates.render_settings(plan, address, shared)
         if address in machines:
@@ -106,7 +106,7 @@ def prepare(folder: Path, plan: Plan, old: Plan, flags: Mapping[str, str]) -> Sh
         if {*lost} & {*ACCESS} and {*plan.machines} - {*old.machines}:
             raise ConfigError(
                 f"{problem}, so a new machine would get other access rules than the running ones."
-                " Put that back, or first run this without a new address and install the folders"
+                " Put that back, or first run this without a new address, and then the loop"
             )
         notes.append(f"Warning: {problem}, so the machines return to the default.")
     if disputed := _find_disputes({one: results[one] for one in machines}, shared):
@@ -126,12 +126,12 @@ def prepare(folder: Path, plan: Plan, old: Plan, flags: Mapping[str, str]) -> Sh
 
 
 def _apply_flags(text: str, flags: Mapping[str, str]) -> str:
-    shared = variables.parse(text)
+    shared = variables.parse_as_written(text)
     changes: dict[str, str | None] = {name: flags[name] for name in shared if name in flags}
     url = changes.get(_BACKUP_URL)
     if url and url != shared[_BACKUP_URL] and shared.get(_BACKUP_KEY) == "":
         changes[_BACKUP_KEY] = None  # a new backup is encrypted
-    return variables.assign(text, changes)
+    return variables.assign_as_written(text, changes)
 
 
 def _check_lines(path: Path, text: str) -> Iterator[str]:
@@ -142,7 +142,7 @@ def _check_lines(path: Path, text: str) -> Iterator[str]:
     for number, line in enumerate(text.split("\n"), 1):
         if line.strip()[:1] in ("", "#", ";"):
             continue
-        name, value = next(iter(variables.parse(line).items()), ("", ""))
+        name, value = next(iter(variables.parse_as_written(line).items()), ("", ""))
         if not name:
             problem = "write it as NAME=VALUE, without export and without spaces around the ="
         elif _IDENTITY.fullmatch(name):
@@ -232,6 +232,7 @@ def _find_common_edits(
         name: value
         for name, value in sorted(set.intersection(*found) if found else ())
         if not (_IDENTITY.fullmatch(name) or _is_mistyped(name) or name == "ETCD_JOIN")
+        and "\n" not in value  # the shared file has no place for a second line
     }
 
 

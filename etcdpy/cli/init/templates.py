@@ -16,6 +16,9 @@ PROGRAMS: Final = "/opt/etcdpy/bin"
 SECRETS: Final = "/etc/etcdpy"
 TOKEN: Final = "/etc/etcdpy.token"
 STATE: Final = "/var/lib/etcdpy"
+#: A folder's login script has this line, which also works if an older release installs it.
+#: `etcdpy install` replaces it, as `command_links` explains.
+BUILD_ON_PATH: Final = f'export PATH="{PROGRAMS}:$PATH"'
 #: The unit's sandbox hides or replaces these directories.
 HIDDEN_PLACE: Final = re.compile(r"/(home|root|run/user|tmp|var/tmp)(/|$)")
 
@@ -82,8 +85,8 @@ def render_settings(plan: Plan, address: str, shared: Mapping[str, str]) -> str:
 
 def render_profile(plan: Plan) -> str:
     """Return the script for /etc/profile.d, with which `etcdctl` works on a member's machine."""
-    path = f'export PATH="{PROGRAMS}:$PATH"\n'
-    return path + render_etcdctl_variables(plan, Path(SECRETS), has_endpoints=False)
+    login = render_etcdctl_variables(plan, Path(SECRETS), has_endpoints=False)
+    return f"{BUILD_ON_PATH}\n{login}"
 
 
 def render_etcdctl_variables(plan: Plan, folder: Path, *, has_endpoints: bool = True) -> str:

@@ -11,11 +11,11 @@ from etcdpy.base.manual import MANUAL
 from etcdpy.base.progress import printable
 from etcdpy.cli.common.command import Command, Invocation
 from etcdpy.cli.common.flags import Flag
-from etcdpy.cli.init import cron, service, variables
+from etcdpy.cli.init import command_links, cron, service, variables
 from etcdpy.cli.init.files import GENERATED, PREVIOUS, explaining_os_errors, read_text, write_file
 from etcdpy.cli.init.plan import PLAN
 from etcdpy.cli.init.service import CREDENTIALS, DROP_IN, FOLDERS, PROFILE, SETTINGS, UNIT
-from etcdpy.cli.init.templates import SECRETS, STATE
+from etcdpy.cli.init.templates import PROGRAMS, SECRETS, STATE
 from etcdpy.store.directory import layout
 from etcdpy.store.directory.datadir import lock_directory
 from etcdpy.store.disk.files import OsFiles
@@ -55,6 +55,7 @@ def _run(invocation: Invocation) -> int:
             _remove_from(folder, cron.NAME, *_FOLDER_FILES)
         _remove_from(DROP_IN.parent, DROP_IN.name)
         _remove(*[cron.PATH] * (not cron.is_foreign()), UNIT, PROFILE)
+        _remove_from(command_links.DIRECTORY, *command_links.NAMES)
         service.systemctl("daemon-reload")
         own = [name for name, path in CREDENTIALS.items() if path.parent == Path(SECRETS)]
         # An interrupted installation may have left a secret in a temporary file.
@@ -81,7 +82,8 @@ def _list_remains(places: Mapping[str, str], *, has_data: bool) -> Iterator[str]
         yield f"Kept {cron.PATH}, which is your own."
     names = sorted(path.name for path in Path(STATE).glob("*") if path != _PLACES)
     if names and has_data:
-        yield f"{STATE} still has the data. To delete it: etcdpy uninstall --delete-data"
+        # The command is no longer on the PATH.
+        yield f"{STATE} still has the data. To delete it: {PROGRAMS}/etcdpy uninstall --delete-data"
     elif names:
         yield f"Kept {STATE}, because it also holds {', '.join(names)}."
     for name in _find_other_places(places):

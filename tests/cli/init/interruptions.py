@@ -52,7 +52,7 @@ class Attempt:
         return output.getvalue()
 
     def finish(self, words):
-        needs_restart = "systemctl restart" in self.run(words)
+        needs_restart = "--restart" in self.run(words)
         paths = [path for top in (*list_paths(), Path("copy")) for path in (top, *top.rglob("*"))]
         files = {path: path.read_bytes() for path in paths if path.is_file()}
         return needs_restart, self.state, self.is_enabled, files.keys(), files

@@ -171,8 +171,7 @@ def test_arguments_stay_text_in_every_file():
     init(folder)
     login = sourced(folder / "root.sh")
     assert (login["ETCDCTL_CACERT"], login["ETCDCTL_USER"]) == (f"{folder}/ca.pem", f"root:{text}")
-    unit = (folder / "db" / "etcdpy.service").read_text()
-    assert 'ReadWritePaths="-/a b\'\\"$(touch pwned)`touch pwned`\\\\%%h#;\u00e9"\n' in unit
+    assert "pwned" not in (folder / "db" / "etcdpy.service").read_text()
     assert os.listdir() == [text]
 
 
@@ -210,6 +209,15 @@ def test_a_lost_folder_is_rebuilt(folder):
     shutil.rmtree(FIRST)
     assert f"Updated the folders of {MACHINES[0]} in prod" in init(folder)
     assert changed(before, folder) == {f"{MACHINES[0]}/member{end}.pem" for end in ("", "-key")}
+
+
+def test_a_renewal_prints_the_same_loop_as_any_other_change(folder):
+    init(folder, *MACHINES)
+    usual = init(folder).partition("Copy each")[2]
+    notes, _, loop = init(folder, "--renew").partition("Copy each")
+    assert "install $ip --restart || exit" in loop
+    assert loop == usual
+    assert "certificates.md#if-they-have-already-expired" in notes
 
 
 def test_a_renewal_replaces_all_certificates_and_no_key(folder):

@@ -19,6 +19,8 @@ from tests.cli.init.commands import ISOLATED, files_in, init, sourced
 from tests.cli.init.machine import append
 from tests.harness.ports import free_port
 
+RESTART = "one machine at a time: /opt/etcdpy/bin/etcdpy install prod/db1 --restart"
+
 
 def test_the_files_get_their_paths_owners_and_modes(machine):
     (machine.root / "etc/profile.d").mkdir()
@@ -28,12 +30,14 @@ def test_the_files_get_their_paths_owners_and_modes(machine):
         str(path.relative_to(machine.root / "etc")): (path.stat().st_uid, path.stat().st_mode % 512)
         for path in (machine.root / "etc").rglob("*")
         if "etcdpy" in str(path.relative_to(machine.root)) and ".generated" not in str(path)
+        if not path.is_symlink()
     }
     private = ("member.pem", "member-key.pem", "backup.key", "root-password")
     assert found == {
         "etcdpy": (0, 0o755),
         "etcdpy.env": (0, 0o600),
         "etcdpy.token": (2379, 0o400),
+        "etcdpy/bin": (0, 0o755),
         "etcdpy/ca.pem": (0, 0o644),
         **{f"etcdpy/{name}": (2379, 0o400) for name in private},
         "profile.d/etcdpy.sh": (0, 0o644),
@@ -59,7 +63,7 @@ def test_installing_again_keeps_edits_and_restarts_nothing(machine):
     installed = machine.root / "etc/etcdpy/member.pem"
     assert installed.read_text() == Path("prod/db1/member.pem").read_text()
     init("prod", "--client-cert-auth")
-    assert "systemctl restart etcdpy" in machine.install("prod/db1")
+    assert RESTART in machine.install("prod/db1")
     assert (machine.root / "etc/etcdpy/root-key.pem").stat().st_uid == 0
     machine.set_service("inactive", "success")
     assert "systemctl start etcdpy" in machine.install("prod/db1")
@@ -227,9 +231,25 @@ def test_a_crash_loop_is_a_failure_and_a_due_restart_is_not_forgotten(machine):
     machine.set_service("active", "success", InvocationID="a")
     init("prod", "--client-cert-auth")
     for _ in range(2):
-        assert "systemctl restart etcdpy" in machine.install("prod/db1")
+        assert RESTART in machine.install("prod/db1")
     machine.set_service("active", "success", InvocationID="b")
     assert "needs no restart" in machine.install("prod/db1")
+
+
+def test_the_settings_that_0_8_0_saved_for_going_back_are_deleted(machine):
+    machine.install("prod/db1")
+    saved = machine.root / "etc/etcdpy/.generated/before"
+    saved.mkdir()
+    (saved / "etcdpy.env").touch()
+    machine.set_service("inactive", "success")
+    assert "Nothing to do:" in machine.install("prod/db1", "--restart", "--build=/opt/etcdpy")
+    assert not saved.exists()
+
+
+def test_a_line_that_an_older_systemd_takes_for_a_comment_gets_a_warning(machine):
+    machine.install("prod/db1")
+    append(machine.settings, "# a \\\nETCD_MAX_WALS=9")
+    assert "systemd before 254 ignores ETCD_MAX_WALS" in machine.install("prod/db1")
 
 
 def test_a_changed_unit_needs_a_restart(machine):
@@ -238,14 +258,14 @@ def test_a_changed_unit_needs_a_restart(machine):
     assert "needs no restart" in machine.install("prod/db1")
     unit = Path("prod/db1/etcdpy.service")
     unit.write_text(unit.read_text().replace("#WatchdogSec", "WatchdogSec"))
-    assert "systemctl restart etcdpy" in machine.install("prod/db1")
+    assert RESTART in machine.install("prod/db1")
 
 
 def test_a_unit_that_is_newer_than_the_process_needs_a_restart(machine):
     machine.install("prod/db1")
     machine.settings.write_text("")  # like the environment of the mock's process
     machine.set_service("active", "success", InvocationID="a", ExecMainStartTimestampMonotonic=1)
-    assert "systemctl restart etcdpy" in machine.install("prod/db1")
+    assert RESTART in machine.install("prod/db1")
 
 
 def test_a_prepared_member_is_enabled_by_its_first_start(machine):
@@ -442,7 +462,7 @@ def test_installing_again_repairs_damaged_and_deleted_files(machine):
     machine.install("prod/db1")
     machine.settings.unlink()
     machine.set_service("active", "success", InvocationID="a")
-    assert "systemctl restart etcdpy" in machine.install("prod/db1")
+    assert RESTART in machine.install("prod/db1")
     assert before.items() <= machine.files.items()
 
 
@@ -503,5 +523,5 @@ def test_root_needs_no_permission_to_inspect_the_member(machine):
         machine.set_service("active", "success", MainPID=member.pid, **start)
         time.sleep(0.1)
         append(machine.settings, "ETCD_SNAPSHOT_COUNT=7000")
-        assert "systemctl restart etcdpy" in machine.run("setpriv", *limits, *command)[1]
+        assert RESTART in machine.run("setpriv", *limits, *command)[1]
     assert (code, output.splitlines()[-1]) == (0, "The member needs no restart.")

@@ -18,6 +18,7 @@ from tests.harness.deadlines import LONG_DEADLINE_S
 from tests.harness.process import tied_to_parent, wait_until
 from tests.harness.releases import PREVIOUS, WITHOUT_RESTART, unpack_release
 
+CRASH = "ETCD_KEY_FILE=/etc/etcdpy/ca.pem"
 SERVES, IDLE = "Restarted: the member serves.", "Nothing to do: the member serves."
 #: It maps itself into memory, as a build maps its libraries. A run that must fail need not wait.
 _PROGRAM = """#!{python}
@@ -29,6 +30,7 @@ if "--restart" in sys.argv:
     service.PROBATION_S = 0
     permission.PATIENCE_S = permission.QUEUE_S = float(os.environ.get("WAIT_S", 120))
     restart.RESPONSE_TIMEOUT_S = permission.PATIENCE_S
+    restart.READY_TIMEOUT_S = float(os.environ.get("READY_S", restart.READY_TIMEOUT_S))
 from etcdpy.__main__ import main
 sys.exit(main())
 """
@@ -106,6 +108,12 @@ def change(line, *words):
     init("prod", *words)
 
 
+def undo(line):
+    shared = Path("prod/cluster.env")
+    shared.write_text(shared.read_text().replace(f"{line}\n", ""))
+    init("prod")
+
+
 def start(*hosts, build="etcdpy", flags="", settings=""):
     init("prod", *(host.name for host in hosts))
     change(f"ETCD_BCRYPT_COST=4\nETCD_ELECTION_TIMEOUT=2000\n{settings}")
@@ -135,11 +143,11 @@ def test_no_member_stops_while_another_is_stopped_and_that_one_stays_stopped(hos
     ("line", "cause"),
     [
         ("ETCD_LISTEN_CLIENT_URLS=https://127.0.0.1:2379", "does not respond at https://127.0.0.2"),
-        ("ETCD_KEY_FILE=/etc/etcdpy/ca.pem", "has exited"),
+        (CRASH, "has exited"),
     ],
     ids=["address", "crash"],
 )
-def test_a_bad_setting_stops_at_one_member_and_the_printed_line_goes_back(hosts, line, cause):
+def test_a_bad_setting_stops_at_one_member_until_it_is_undone_in_the_folder(hosts, line, cause):
     first, second, _ = start(*hosts)
     before = variables.parse(first.settings.read_text())
     change(line)
@@ -147,7 +155,10 @@ def test_a_bad_setting_stops_at_one_member_and_the_printed_line_goes_back(hosts,
         script = f"WAIT_S=8 /opt/etcdpy/bin/etcdpy install prod/{first.name} --restart"
         assert cause in (error := first.shell(script, 1))
     assert "may not stop" in second.refuses()
-    assert first.shell(error.partition("on this machine: ")[2]) == SERVES
+    assert "undo it in the cluster's folder" in error
+    assert "To go back" not in error
+    undo(line)
+    assert first.converge() == SERVES
     assert variables.parse(first.settings.read_text()) == before
 
 
@@ -197,7 +208,7 @@ def test_a_mistyped_address_of_a_new_cluster_is_corrected(hosts):
         host.converge()
     assert first.converge().startswith("Nothing to do: the member is new")
     init("prod", third.name, "--remove=127.0.0.40")
-    assert "systemctl restart etcdpy" in first.install(f"prod/{first.name}")
+    assert f"install prod/{first.name} --restart" in first.install(f"prod/{first.name}")
     assert [host.converge().split(":")[0] for host in hosts] == ["Restarted"] * 2 + ["Started"]
     assert first.etcdctl("put formed yes") == "OK"
 
@@ -272,60 +283,67 @@ def test_a_member_whose_unit_names_its_data_directory_can_be_upgraded(hosts):
     assert "No file has changed" in host.run(*command)[1]
 
 
-def edit_the_units_data_directory(host):
-    """Return the command that would restart the member with it."""
-    host.shell(f"sed -i s,etcdpy/data,etcdpy/own, prod/{host.name}/etcdpy.service")
-    reload = "until grep -q etcdpy/own $0.state; do sleep 0.1; done"  # the real one waits too
-    append(host.root / "systemctl", f'[ "$1" != daemon-reload ] || {reload}')
-    return f"/opt/etcdpy/bin/etcdpy install prod/{host.name} --restart --allow-downtime"
-
-
-def test_a_member_does_not_restart_empty_because_of_a_new_unit(hosts):
+def test_no_file_can_move_the_data_directory_unnoticed_and_the_refusal_changes_nothing(hosts):
     (host,) = start(hosts[0])
-    script = edit_the_units_data_directory(host)
     host.etcdctl("put key kept")
-    refusal = host.shell(script, 1)
-    assert "was not restarted" in refusal
-    assert "undo the edit and run install without --restart" in refusal
-    assert "the member starts empty" in host.refuses("--allow-downtime")
-    assert host.starts == 1
+    own, unit = "/var/lib/etcdpy/own", f"prod/{host.name}/etcdpy.service"
+    drop_in = "/etc/systemd/system/etcdpy.service.d/data.conf"
+    host.shell(f"mkdir $(dirname {drop_in}); echo ETCD_DATA_DIR={own} >/etc/other.env")
+    host.shell(f"cp {unit} kept.service; cp /etc/etcdpy.env kept.env")
+    for edit in (
+        f"sed -i s,etcdpy/data,etcdpy/own, {unit}",
+        f"printf '[Service]\\nEnvironment=\"ETCD_DATA_DIR=%%S/etcdpy/own\"\\n' >{drop_in}",
+        f"printf '[Service]\\nEnvironmentFile=-/etc/oth*.env\\n' >{drop_in}",
+        f"echo 'ETCD_DATA_DIR = {own}' >>/etc/etcdpy.env",
+    ):
+        host.shell(edit)
+        refusal = host.refuses("--allow-downtime")
+        assert f"move it to {own}, the member starts empty. Nothing was changed" in refusal
+        host.shell(f"rm -f {drop_in}; cp kept.service {unit}; cp kept.env /etc/etcdpy.env")
 
-    host.shell(f"sed -i s,etcdpy/own,etcdpy/data, prod/{host.name}/etcdpy.service")
-    host.shell(f"sed -i s,etcdpy/own,etcdpy/data, {host.root}/systemctl")
-    host.shell(f"/opt/etcdpy/bin/etcdpy install prod/{host.name}")
-    assert "Restarted: the member serves" in host.shell(script)
-    assert "kept" in host.etcdctl("get key")
-
-
-def assert_no_way_back(host, script):
-    """After a move of the data, a failed restart must not offer the settings from before it."""
-    host.shell("echo ETCD_KEY_FILE=/etc/etcdpy/ca.pem >>/etc/etcdpy.env")
-    error = host.shell(script, 1)
-    assert "First check your edits of ETCD_KEY_FILE" in error
-    assert "To go back" not in error
-    host.shell("sed -i '$d' /etc/etcdpy.env")
-    assert host.shell(script) == SERVES
+    host.shell(f"sed -i s,etcdpy/data,etcdpy/own, {unit}")
+    host.await_state("inactive", "stop")
+    host.shell("cd /var/lib/etcdpy; mv data own")
+    assert "stays stopped" in host.converge()
+    host.await_state("active", "start")
     assert host.etcdctl("get key") == "kept"
 
 
-def test_no_way_back_leads_to_the_unit_from_before_the_data_was_moved(hosts):
-    (host,) = start(hosts[0])
-    host.etcdctl("put key kept")
-    script = edit_the_units_data_directory(host)
-    assert "was not restarted" in host.shell(script, 1)
-    host.await_state("inactive", "stop")
-    host.shell("cd /var/lib/etcdpy; mv data own")
-    host.await_state("active", "start")
-    assert_no_way_back(host, script)
+def test_an_outdated_password_is_named_and_downtime_is_not_advised(hosts):
+    first, *_ = start(*hosts)
+    Path("new").write_text("other\nother\n")
+    first.etcdctl("user passwd root <new")
+    change("ETCD_SNAPSHOT_COUNT=5000")
+    for flags in ("", "--dry-run"):
+        refusal = first.refuses(flags)
+        assert f"rejects the root password in copies/{first.name}/root-password" in refusal
+        assert "--allow-downtime" not in refusal
+    with_v2 = f"ETCDCTL_API=2 {sys.executable} -m etcdpy.cli.etcdctl --timeout=60s"
+    first.shell(f". prod/root.sh; {with_v2} user passwd root <new")
+    Path("prod/root-password").write_text("other\n")
+    init("prod")
+    assert first.converge() == SERVES
+
+
+def test_a_majority_that_keeps_failing_is_repaired_as_the_error_says(hosts):
+    first, second, _ = start(*hosts)
+    change(CRASH)
+    for host in (first, second):
+        assert "has exited" in host.converge("--allow-downtime", code=1)
+    undo(CRASH)
+    script = f"READY_S=1 /opt/etcdpy/bin/etcdpy install prod/{first.name} --restart"
+    assert "run this command on each of them even if it fails on one" in first.shell(script, 1)
+    assert second.converge() == SERVES
+    assert [host.converge() for host in hosts] == [IDLE] * 3
 
 
 def test_a_crashing_member_does_not_lose_sight_of_its_own_data_directory(hosts):
     own = "ETCD_DATA_DIR=/var/lib/etcdpy/own"
     (host,) = start(hosts[0], settings=own)
     host.etcdctl("put key kept")
-    change("ETCD_KEY_FILE=/etc/etcdpy/ca.pem")
+    change(CRASH)
     script = f"/opt/etcdpy/bin/etcdpy install prod/{host.name} --restart --allow-downtime"
-    assert "To go back" in host.shell(script, 1)
+    assert "has exited" in host.shell(script, 1)
     host.shell("sed -i '/^ETCD_KEY_FILE/d; /^ETCD_DATA_DIR/d' prod/cluster.env")
     init("prod")
     assert "the member starts empty. Nothing was changed" in host.shell(script, 1)
@@ -334,54 +352,27 @@ def test_a_crashing_member_does_not_lose_sight_of_its_own_data_directory(hosts):
     host.shell("cd /var/lib/etcdpy; mv own data")
     assert "stays stopped" in host.shell(script)
     host.await_state("active", "start")
-    assert_no_way_back(host, script)
+    host.shell(f"echo {CRASH} >>/etc/etcdpy.env")
+    assert "First check your edits of ETCD_KEY_FILE" in host.shell(script, 1)
+    host.shell("sed -i '$d' /etc/etcdpy.env")
+    assert host.shell(script) == SERVES
+    assert host.etcdctl("get key") == "kept"
 
 
 def test_a_crashing_member_does_not_return_to_an_old_copy_of_its_data(hosts):
     (host,) = start(hosts[0], settings="ETCD_DATA_DIR=/var/lib/etcdpy/own")
     host.shell("cd /var/lib/etcdpy; cp -a own data")
     host.etcdctl("put late value")
-    change("ETCD_KEY_FILE=/etc/etcdpy/ca.pem")
+    change(CRASH)
     script = f"/opt/etcdpy/bin/etcdpy install prod/{host.name} --restart --allow-downtime"
-    way_back = host.shell(script, 1).partition("on this machine: ")[2]
+    assert "has exited" in host.shell(script, 1)
     host.shell("sed -i '/^ETCD_KEY_FILE/d; /^ETCD_DATA_DIR/d' prod/cluster.env")
     init("prod")
     assert "ETCD_DATA_DIR would change" in host.shell(script, 1)
 
-    assert host.shell(way_back) == SERVES
-    assert host.etcdctl("get late") == "value"
-
-
-def test_a_run_that_changes_nothing_keeps_the_way_back_of_a_stopped_member(hosts):
-    (host,) = start(hosts[0])
-    host.etcdctl("put key kept")
-    change("ETCD_KEY_FILE=/etc/etcdpy/ca.pem")
-    script = f"/opt/etcdpy/bin/etcdpy install prod/{host.name} --restart --allow-downtime"
-    way_back = host.shell(script, 1).partition("on this machine: ")[2]
-    host.await_state("inactive", "stop")
-    assert host.shell(script).startswith("Nothing to do:")
-
-    assert "stays stopped" in host.shell(way_back)
-    host.await_state("active", "start")
-    assert host.etcdctl("get key") == "kept"
-
-
-def test_an_interrupted_move_of_the_data_leaves_no_way_back(hosts):
-    (host,) = start(hosts[0])
-    change("ETCD_KEY_FILE=/etc/etcdpy/ca.pem")
-    script = f"/opt/etcdpy/bin/etcdpy install prod/{host.name} --restart --allow-downtime"
-    assert "To go back" in host.shell(script, 1)
-    host.await_state("inactive", "stop")
-    host.shell("sed -i /^ETCD_KEY_FILE/d prod/cluster.env; cd /var/lib/etcdpy; cp -a data own")
     change("ETCD_DATA_DIR=/var/lib/etcdpy/own")
-    interrupt = "! rm once 2>/dev/null || kill -INT $PPID"
-    append(host.root / "systemctl", f'[ "$1" != daemon-reload ] || {interrupt}')
-    Path("once").touch()
-    assert host.run("sh", "-c", script)[0] != 0
-
-    host.await_state("active", "start")
-    host.etcdctl("put key kept")
-    assert_no_way_back(host, script)
+    assert host.shell(script) == SERVES
+    assert host.etcdctl("get late") == "value"
 
 
 def test_a_full_cluster_gets_a_larger_quota_without_losing_its_protection(hosts):

@@ -60,7 +60,7 @@ def test_a_shared_backup_is_encrypted_and_writable(scheme):
     share(f"ETCD_BACKUP_URL={scheme}/srv/backup\n")
     init("prod")
     assert settings(MACHINES[0])["ETCD_BACKUP_KEY_FILE"] == "/etc/etcdpy/backup.key"
-    assert "ReadWritePaths=-/srv/backup\n" in Path("prod/10.0.1.10/etcdpy.service").read_text()
+    assert "ProtectSystem=full\n" in Path("prod/10.0.1.10/etcdpy.service").read_text()
     init("prod", "--backup-url", "")
     assert not [name for name in settings(MACHINES[0]) if "BACKUP" in name]
 
@@ -121,6 +121,20 @@ def test_the_edits_of_all_machines_are_taken_over_and_printed():
     assert [settings(one) | {"ETCD_JOIN": ""} for one in MACHINES] == before
     assert settings(NEW).keys() == settings(MACHINES[1]).keys()
     assert "All machines have" not in init("prod")
+
+
+def test_an_edit_is_taken_over_as_systemd_reads_it():
+    edit(MACHINES, "ETCD_MAX_WALS = 9\nAWS_REGION=a\\ b\nAWS_PROFILE='a\nb'\n")
+    init("prod")
+    init("prod", NEW)
+    assert (settings(NEW)["ETCD_MAX_WALS"], settings(NEW)["AWS_REGION"]) == ("9", "a b")
+
+
+def test_a_shared_line_is_used_as_written_even_if_systemd_would_read_it_otherwise():
+    share("AWS_SECRET_ACCESS_KEY='a\\b\nETCD_BACKUP_URL=/srv/a\n")
+    init("prod", "--backup-url=/srv/b")
+    assert settings(MACHINES[0])["AWS_SECRET_ACCESS_KEY"] == "'a\\b"
+    assert settings(MACHINES[0])["ETCD_BACKUP_URL"] == "/srv/b"
 
 
 def test_the_address_of_a_single_machine_is_not_taken_over():
