@@ -55,6 +55,7 @@ OWNED = {
     "cluster/apply/data_format.py": (1, "the apply loop reads the result"),
     "cluster/snapshots/taking.py": (1, "`_run` logs it and ends the member"),
     "server/member/if_empty.py": (1, "`begin` is one coroutine, whose exception fails the restore"),
+    "server/settings/sources.py": (1, "`_names_file` reads the result, unless the share hangs"),
     "server/member/member_startup.py": (1, "`start_serving` reads the result of the start"),
     "cli/restore/snapshot_command.py": (
         1,

@@ -17,6 +17,7 @@ from typing import Final, TypeVar
 
 from etcdpy.base.go.os_errors import reason_of
 from etcdpy.base.system.durability import fsync
+from etcdpy.base.system.fstab import explain_unmounted_share
 from etcdpy.server.backup.target import BackupError, Listed, MissingObjectError
 
 _PARTIAL_SUFFIX: Final = ".partial"
@@ -94,6 +95,7 @@ class DirectoryTarget:
     def list_folders(self) -> list[str]:
         """Return the subdirectories in order."""
         with _translating_errors("list", self.url):
+            self._check_mounted()
             names = sorted(set(_names_in(self.url)))
         return [name for name in names if _may_be_folder(os.path.join(self.url, name))]
 
@@ -108,10 +110,14 @@ class DirectoryTarget:
                 _remove_abandoned(folder)
 
     def _check_mounted(self) -> None:
-        """Fail once the file system is gone, or the backup would continue on the local disk."""
-        os.path.exists(os.path.join(self.url, "."))  # makes an automounter mount it again
+        """Fail while the share is absent, or its bare mount point would count as the backup."""
+        with suppress(FileNotFoundError):
+            # This makes an automounter mount it again, and reports the error of a dead share.
+            _retrying(os.stat, os.path.join(self.url, "."))
         if self._mount_point and not os.path.ismount(self._mount_point):
             raise BackupError(f"cannot use {self.url}: {self._mount_point} is not mounted any more")
+        if not self._mount_point and (problem := explain_unmounted_share(self.url)):
+            raise BackupError(f"cannot use {self.url}: {problem}")
         path = os.path.realpath(self.url)
         while not os.path.ismount(path):
             path = os.path.dirname(path)

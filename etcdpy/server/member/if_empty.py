@@ -18,6 +18,8 @@ from etcdpy.base.errors import ConfigError, FatalError
 from etcdpy.base.loops import running_loop, to_thread
 from etcdpy.base.tasks import spawn
 from etcdpy.cluster.membership.journal import Action
+from etcdpy.server.backup.archive import Archive
+from etcdpy.server.backup.shipping.worker import Worker
 from etcdpy.server.bootstrap.admission_state import abandon
 from etcdpy.server.bootstrap.initial_cluster import NewCluster, Placement, derive_members
 from etcdpy.server.bootstrap.tls_setup import MemberTls
@@ -104,7 +106,7 @@ class BackupGuard:
     async def _list(self) -> None:
         url = self._archive.target.url
         try:
-            self._has_timeline = bool(await to_thread(self._archive.list_timelines))
+            self._has_timeline = bool(await _list_timelines(self._archive))
         except FatalError as error:
             self._obstacle = (
                 f"cannot check whether {url} has the backup of an earlier cluster ({error}); make"
@@ -188,6 +190,15 @@ class BackupGuard:
     def _open(self) -> DataDir:
         config = self._config
         return DataDir.open(OsFiles(), config.data_dir, config.wal_dir, is_for_restore=True)
+
+
+async def _list_timelines(archive: Archive) -> list[str]:
+    """List in a thread that the member's exit does not wait for, because the target may hang."""
+    worker = Worker("backup-guard")
+    try:
+        return await worker.run(archive.list_timelines)
+    finally:
+        worker.stop()
 
 
 def _admit_as_sole_founder(data_dir: DataDir, diallers: set[str]) -> None:

@@ -86,6 +86,7 @@ class Run:
         """`stack` closes the resources. `need` is the repair that the previous member asked for."""
         self._config, self._host, self._stack, self._need = config, host, stack, need
         self._root_password = root_password
+        startup.check_mounts(config)
         self.tls, self._archive = startup.build_tls(config), startup.open_backup(config)
         self._audit_file = startup.open_audit_file(config, stack)
         self.listeners = host.listen(stack)

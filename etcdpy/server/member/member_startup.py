@@ -10,11 +10,14 @@ import asyncio
 import logging
 from collections.abc import Sequence
 from contextlib import ExitStack, nullcontext
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from etcdpy.base.errors import ConfigError
 from etcdpy.base.logs import NOTICE, fields
 from etcdpy.base.loops import running_loop
 from etcdpy.base.manual import MANUAL
+from etcdpy.base.system.fstab import explain_unmounted_share
 from etcdpy.base.tasks import spawn
 from etcdpy.http.sockets.acceptor import Listener
 from etcdpy.http.sockets.listeners import (
@@ -104,6 +107,14 @@ def check_directories(config: Config) -> None:
     warn_if_not_writable(Layout(config.data_dir, config.wal_dir))
     for directory in (config.data_dir, config.wal_dir):
         warn_if_directory_is_shared(directory)
+
+
+def check_mounts(config: Config) -> None:
+    """Reject an empty start on the bare mount point of the data's share. Raises: ConfigError."""
+    for directory in filter(None, (config.data_dir, config.wal_dir)):
+        problem = explain_unmounted_share(directory)
+        if problem and not any(Path(directory).glob("*")):
+            raise ConfigError(f"cannot use {directory}: {problem}")
 
 
 def open_data_dir(config: Config, files: ReservingFiles) -> DataDir:

@@ -18,6 +18,7 @@ from etcdpy.base.errors import ConfigError
 from etcdpy.base.go.flag_syntax import FlagError, UnknownFlagError, parse_goflags
 from etcdpy.base.go.gotext import go_quote
 from etcdpy.base.manual import MANUAL
+from etcdpy.base.system.daemon_threads import DaemonThreads
 from etcdpy.base.variables import find_leftover, show_unknown, strip_value
 from etcdpy.server.settings.config import FIELDS, host_port
 from etcdpy.server.settings.definitions import BOOLEAN, STRING, URLS, ValueType, flag_to_env
@@ -76,6 +77,8 @@ log = logging.getLogger("etcdpy.etcdmain")
 
 _RETENTION = "backup-retention"
 _NO_BACKUP = '"%s" has no effect without --backup-url'
+#: How long the start waits for the backup's share, which may hang.
+_SHARE_TIMEOUT_S = 2.0
 _BY_FLAG = {row.flag: row for row in FIELDS}
 VALUE_TYPES: dict[str, ValueType] = {
     **{flag: row.value_type for flag, row in SETTINGS.items()},
@@ -226,15 +229,27 @@ def read_variable(env: str, environ: Mapping[str, str]) -> str:
         return text
     value, flag = strip_value(text), _flag_of(env)
     # A password can contain any character.
-    is_kept = flag in SECRET_FLAGS or os.path.exists(text) or os.path.exists(f"{text}.etcd")
-    if is_kept:
+    if value == text or flag in SECRET_FLAGS or _names_file(flag, text):
         value = text
-    elif value != text:
+    else:
         shown = redact(flag, text), redact(flag, value)
         pkg_flags_log.warning("removed the quotes or spaces around %s=%s; using %s", env, *shown)
     if leftover := find_leftover(env, value):
         pkg_flags_log.warning("%s", leftover)
     return value
+
+
+def _names_file(flag: str, text: str) -> bool:
+    """Return whether a file or data directory has exactly this name."""
+    if flag != "backup-url":
+        return os.path.exists(text) or os.path.exists(f"{text}.etcd")
+    thread = DaemonThreads("backup-url")
+    try:
+        return thread.submit(os.path.exists, text).result(_SHARE_TIMEOUT_S)
+    except TimeoutError:
+        return False
+    finally:
+        thread.shutdown(wait=False)
 
 
 def _flag_of(env: str) -> str:

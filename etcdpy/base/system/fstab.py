@@ -1,0 +1,47 @@
+"""Recognises a network file system that the machine should have mounted, but has not.
+
+At boot, the systemd unit does not wait for these mounts. Source: fstab(5).
+"""
+
+import os
+import re
+from pathlib import Path
+from typing import Final
+
+FSTAB = "/etc/fstab"
+#: Other types need the option `_netdev`. FUSE mounts count too, whatever their subtype.
+_NETWORK_TYPES: Final = frozenset(
+    ("ceph", "cifs", "davfs", "fuse", "gfs2", "glusterfs", "lustre", "nfs", "nfs4", "ocfs2", "smb3")
+)
+_ESCAPE: Final = re.compile(r"\\([0-7]{3})")
+
+
+def explain_unmounted_share(directory: str) -> str:
+    """Return a problem and its remedy if the directory's share is not mounted, or else ""."""
+    spellings = (Path(os.path.abspath(directory)), Path(os.path.realpath(directory)))
+    for share in _list_shares():
+        holds_directory = any(path.is_relative_to(share) for path in spellings)
+        if holds_directory and not os.path.ismount(os.path.realpath(share)):
+            return f"{share} is not mounted; mount it, or remove it from {FSTAB}"
+    return ""
+
+
+def _list_shares() -> list[str]:
+    """Return the mount points of the shares, without accessing any of them."""
+    try:
+        with open(FSTAB, "rb") as file:
+            lines = os.fsdecode(file.read()).splitlines()
+    except OSError:
+        return []
+    mount_points = []
+    for line in lines:
+        fields = line.split()
+        if len(fields) < 3 or fields[0].startswith("#"):
+            continue
+        file_system = fields[2].partition(".")[0]
+        options = fields[3].split(",") if len(fields) > 3 else []
+        is_share = file_system in _NETWORK_TYPES or "_netdev" in options
+        if is_share and "noauto" not in options:
+            mount_point = _ESCAPE.sub(lambda escape: chr(int(escape[1], 8)), fields[1])
+            mount_points.append(os.path.normpath(mount_point))
+    return mount_points

@@ -1,0 +1,149 @@
+"""A member starts, serves and stops beside a backup share that fails, hangs or is not mounted."""
+
+import json
+import os
+import signal
+import subprocess
+import sys
+import time
+import urllib.request
+from contextlib import ExitStack, contextmanager
+
+import pytest
+
+import etcdpy
+from etcdpy.exceptions import ConfigError
+from etcdpy.server.backup.directory import DirectoryTarget
+from etcdpy.server.backup.target import BackupError
+from tests.harness.dead_share import beside_dead_share, can_mount
+from tests.harness.ports import free_port
+
+DEADLINE_S = 60
+
+
+@contextmanager
+def running_beside(tmp_path, state, *flags, suffix=""):
+    """Yield the member's client URL and a wait for a log line. SIGTERM must then stop it."""
+    share = tmp_path / "share"
+    share.mkdir()
+    if not can_mount(share):
+        pytest.skip("needs root and FUSE")
+    url = f"http://127.0.0.1:{free_port()}"
+    peer_url = f"http://127.0.0.1:{free_port()}"
+    command = [
+        *beside_dead_share(state, share),
+        *(sys.executable, "-m", "etcdpy", "--name=a", f"--data-dir={tmp_path / 'data'}"),
+        *(f"--listen-client-urls={url}", f"--advertise-client-urls={url}"),
+        *(f"--listen-peer-urls={peer_url}", f"--initial-advertise-peer-urls={peer_url}"),
+        f"--initial-cluster=a={peer_url}",
+        *flags,
+    ]
+    environment = os.environ | {"ETCD_BACKUP_URL": f"{share}/cluster{suffix}"}
+    log_path = tmp_path / "member.log"
+
+    def wait_for_log(text):
+        deadline_s = time.monotonic() + DEADLINE_S
+        while text not in log_path.read_text():
+            assert member.poll() is None, log_path.read_text()
+            assert time.monotonic() < deadline_s, log_path.read_text()
+            time.sleep(0.05)
+
+    with (
+        log_path.open("w") as log,
+        subprocess.Popen(command, env=environment, stderr=log) as member,
+    ):
+        try:
+            yield url, wait_for_log
+            member.terminate()
+            assert member.wait(DEADLINE_S) in (0, -signal.SIGTERM)
+        finally:
+            member.kill()
+
+
+def write_key(url):
+    request = urllib.request.Request(f"{url}/v2/keys/a", b"value=1", method="PUT")
+    with urllib.request.urlopen(request, timeout=DEADLINE_S) as response:
+        assert response.status == 201
+
+
+def test_a_member_serves_and_reports_a_failing_share(tmp_path):
+    with running_beside(tmp_path, "failing") as (url, wait_for_log):
+        wait_for_log("mount the file system again")
+        write_key(url)
+
+
+@pytest.mark.parametrize("suffix", ["", "\r"], ids=["plain", "windows-line-ending"])
+def test_a_member_serves_beside_a_hanging_share(tmp_path, suffix):
+    with running_beside(tmp_path, "hanging", suffix=suffix) as (url, wait_for_log):
+        wait_for_log("continuous backup to")
+        write_key(url)
+
+
+def test_a_member_that_has_joined_stops_although_its_search_for_a_backup_hangs(tmp_path):
+    own, other = (f"http://127.0.0.1:{free_port()}" for _ in range(2))
+    flags = (
+        *(f"--listen-peer-urls={own}", f"--initial-advertise-peer-urls={own}"),
+        *(f"--initial-cluster=a={own},b={other}", "--auto-repair", "--if-empty=wait"),
+    )
+    with ExitStack() as stack, running_beside(tmp_path, "hanging", *flags) as (url, wait_for_log):
+        wait_for_log("checking whether")
+        founder = etcdpy.Server(
+            name="b",
+            data_dir=tmp_path / "b",
+            listen_peer_urls=other,
+            initial_advertise_peer_urls=other,
+            initial_cluster=f"b={other}",
+        )
+        stack.enter_context(founder)
+        body = json.dumps({"peerURLs": [own]}).encode()
+        headers = {"Content-Type": "application/json"}
+        request = urllib.request.Request(f"{founder.client_url}/v2/members", body, headers)
+        urllib.request.urlopen(request, timeout=DEADLINE_S).close()
+        wait_for_log("ready to serve client requests")
+        write_key(url)
+
+
+@pytest.fixture
+def list_in_fstab(tmp_path, monkeypatch):
+    """Give the directory `the share` a line in fstab, and return a target below it."""
+
+    def list_share(kind_and_options):
+        (tmp_path / "the share").mkdir()
+        fstab = tmp_path / "fstab"
+        fstab.write_text(f"#a / nfs rw\n\nfiles:/b {tmp_path}/the\\040share/ {kind_and_options}\n")
+        monkeypatch.setattr("etcdpy.base.system.fstab.FSTAB", str(fstab))
+        return DirectoryTarget(str(tmp_path / "the share/cluster"))
+
+    return list_share
+
+
+@pytest.mark.parametrize("line", ["nfs4 defaults 0 0", "cifs", "fuse.sshfs rw", "xfs rw,_netdev"])
+def test_a_share_that_is_not_mounted_yet_is_no_empty_backup(list_in_fstab, monkeypatch, line):
+    """Empty members would found a new cluster, and a leader would write to its own disk."""
+    target = list_in_fstab(line)
+    with pytest.raises(BackupError, match="is not mounted"):
+        target.list_folders()
+    with pytest.raises(BackupError, match="is not mounted"):
+        target.put("t/log/1", b"")
+    monkeypatch.setattr(os.path, "ismount", lambda path: path == os.path.dirname(target.url))
+    target.put("t/log/1", b"")
+    assert target.list_folders() == ["t"]
+
+
+@pytest.mark.parametrize("line", ["nfs noauto", "none bind", "ext4 defaults"])
+def test_other_lines_of_fstab_do_not_count(list_in_fstab, line):
+    assert list_in_fstab(line).list_folders() == []
+
+
+def test_a_member_does_not_start_empty_before_the_share_of_its_data_is_mounted(
+    list_in_fstab, tmp_path
+):
+    with etcdpy.Server(data_dir=tmp_path / "earlier"):
+        pass
+    list_in_fstab("ceph defaults")
+    data_dir = tmp_path / "the share/data"
+    with pytest.raises(ConfigError, match="is not mounted"), etcdpy.Server(data_dir=data_dir):
+        pass
+    (tmp_path / "earlier").rename(data_dir)  # a member that has its data there keeps starting
+    with etcdpy.Server(data_dir=data_dir):
+        pass
