@@ -35,10 +35,11 @@ def variables(*parts: str) -> dict[str, str]:
 
 
 class Service(Host):
-    """The unit on one machine, with its system call filter and its writable paths."""
+    """The unit on one machine, with its system call filter and the paths that its user owns."""
 
     def __init__(self, network: Network, name: str) -> None:
-        writable = [f"/var/lib/{setting('StateDirectory')}", setting("ReadWritePaths").lstrip("-")]
+        backup = variables("Continuous backup to a directory")["ETCD_BACKUP_URL"]
+        writable = [f"/var/lib/{setting('StateDirectory')}", backup]
         super().__init__(network, name, writable, {INSTALLED: PROGRAMS, "/usr/local/bin": PROGRAMS})
         self.mount_token(variables("A member of a cluster")["ETCD_JOIN_TOKEN_FILE"])
         self._notify_path = network.directory / f"{name}.sock"

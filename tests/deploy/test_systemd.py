@@ -52,9 +52,9 @@ def test_a_member_that_was_removed_while_off_stays_down() -> None:
     assert setting("RestartPreventExitStatus") == "0"
 
 
-def test_the_member_has_priority_but_leaves_its_neighbours_cpu_time() -> None:
-    """The default weight is 100. Source: systemd.resource-control(5)."""
-    assert 5 <= int(setting("CPUWeight")) / 100 <= 10
+def test_the_unit_does_not_enable_the_cpu_controller() -> None:
+    """With `CONFIG_RT_GROUP_SCHED`, other services would lose the right to real-time priority."""
+    assert "\nCPU" not in UNIT.read_text()
 
 
 def test_the_unit_needs_no_permission_to_lower_a_nice_value() -> None:
@@ -70,10 +70,11 @@ def test_the_boot_does_not_wait_for_a_quorum() -> None:
     assert setting("Conflicts") == setting("Before") == "shutdown.target"
 
 
-def test_a_backup_share_is_mounted_while_the_member_runs() -> None:
-    """Network mounts are ordered before this target. Source: systemd.mount(5)."""
-    assert "remote-fs.target" in setting("After").split()
-    assert "remote-fs.target" not in setting("Requires")  # a failed mount must not stop a member
+def test_the_start_does_not_depend_on_a_backup_share() -> None:
+    """`dead_share.sh` shows this on a real systemd. Source: systemd.mount(5), systemd.exec(5)."""
+    assert "remote-fs.target" not in UNIT.read_text()
+    assert "\nReadWritePaths=" not in UNIT.read_text()
+    assert setting("ProtectSystem") == "full"  # "strict" would make the share read-only
 
 
 def test_the_environment_file_names_only_settings_that_exist() -> None:
