@@ -282,12 +282,32 @@ def is_out_of_space(error: OSError) -> bool:
 
 def find_scarce_inodes(path: str) -> int | None:
     """Return how many inodes are free on the file system of `path`, if it has room but few."""
+    try:
+        status = os.statvfs(path)
+    except OSError:
+        return None
+    free_count = status.f_favail
+    # Some file systems report no inodes at all, and others derive them from the free blocks.
+    scarce_count = min(status.f_files // 10, status.f_bavail // 10, 10_000)
+    # A negative count means "unknown" or "unlimited". CephFS reports -1.
+    if not 0 <= free_count < scarce_count:
+        return None
+    # Some FUSE mounts always report 0, which only an attempt can tell from a real shortage.
+    if free_count == 0 and _can_create_file(path):
+        return None
+    return free_count
+
+
+def _can_create_file(directory: str) -> bool:
+    # With a fixed name, the next attempt removes a file that a crash has left.
+    path = os.path.join(directory, ".inode-probe")
+    try:
+        os.close(os.open(path, os.O_WRONLY | os.O_CREAT, FILE_MODE))
+    except OSError:
+        return False
     with suppress(OSError):
-        found = os.statvfs(path)
-        # Some file systems report no inodes at all, and others derive them from the free blocks.
-        if found.f_favail < min(found.f_files // 10, found.f_bavail // 10, 10_000):
-            return found.f_favail
-    return None
+        os.unlink(path)
+    return True
 
 
 def disk_error(action: str, path: str, error: OSError) -> FatalError:
