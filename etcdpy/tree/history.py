@@ -30,6 +30,10 @@ SMALL_BYTES_MAX: Final = 16 * 1024
 LARGE_BYTES_MAX: Final = 32 * 1024 * 1024
 #: Only this much of a value counts in a checksum, so that a thousand cannot block the event loop.
 CHECKED_BYTES_MAX: Final = 64 * 1024
+#: So few events are searched directly, which spares a client that keeps up the cost of indexing.
+PLAIN_SEARCH_COUNT_MAX: Final = 16
+#: One search indexes no more events than this, so that deep paths cannot block the event loop.
+INDEXING_COUNT_MAX: Final = 200
 
 
 class History:
@@ -37,14 +41,28 @@ class History:
 
     `marks` covers the events from `first_marked` up to the oldest one here. `first_marked` is 0
     until an event leaves, because nothing is known of the time before a restore or an upgrade.
+
+    `_recent_paths` covers the events here that are older than `_first_unindexed`. Searches extend
+    it, so writes pay nothing for it. It only saves time, and is in no snapshot.
     """
 
-    __slots__ = ("_checksums", "_events", "_large", "_large_bytes", "first_marked", "marks")
+    __slots__ = (
+        "_checksums",
+        "_events",
+        "_first_unindexed",
+        "_large",
+        "_large_bytes",
+        "_recent_paths",
+        "first_marked",
+        "marks",
+    )
 
     def __init__(self, events: Iterable[Event] = ()) -> None:
         self._events: deque[Event] = deque()
         self.marks = PastEventPaths()
         self.first_marked = 0
+        self._recent_paths = PastEventPaths()
+        self._first_unindexed = 0
         self._large: dict[int, int] = {}  # the size of the large values by index, oldest first
         self._large_bytes = 0
         self._checksums: dict[int, tuple[int, int]] = {}  # with the size, of the dropped values
@@ -139,6 +157,29 @@ class History:
                 return not prev.is_dir
         return False
 
+    def _extend_recent_paths(self, oldest: int) -> None:
+        """Index the next events. `oldest` is the store index of the first event here."""
+        start = max(0, self._first_unindexed - oldest)
+        end = min(start + INDEXING_COUNT_MAX, len(self._events))
+        for event in islice(self._events, start, end):
+            if not event.is_refresh:
+                self._recent_paths.add(event)
+        self._first_unindexed = oldest + end
+
+    def _find_search_start(self, path: bytes, since: int, oldest: int) -> int:
+        """Return the store index of the first event here that a watch on `path` has to examine.
+
+        The client of a quiet key repeats its long poll with the same old `since`, and would
+        otherwise search the whole history each time.
+        """
+        first = max(since, oldest)
+        if oldest + len(self._events) - first <= PLAIN_SEARCH_COUNT_MAX:
+            return first
+        self._extend_recent_paths(oldest)
+        if self._recent_paths.last_index(path) >= first:
+            return first
+        return max(first, self._first_unindexed)
+
     def replay(self, watcher: Watcher, index: int, node: Node | None) -> bool:
         """Give a watcher its next past events, and return whether it must now wait for live ones.
 
@@ -150,9 +191,10 @@ class History:
             return True
         if not (self.covers(path, since, index, node) or self._has_successor(path, since - 1)):
             raise _cleared(oldest, since, index)
+        first = self._find_search_start(path, since, oldest)
         is_stream, size = watcher.is_stream, 0
         prefix = below(path) if watcher.is_recursive else None
-        for event in islice(self._events, max(0, since - oldest), None):
+        for event in islice(self._events, first - oldest, None):
             if event.is_refresh or not _matches(event, path, prefix, is_stream=is_stream):
                 continue
             if not is_whole(event) and not watcher.pending_count:
