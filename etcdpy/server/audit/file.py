@@ -12,8 +12,8 @@ from collections.abc import Callable
 from contextlib import suppress
 from queue import SimpleQueue
 
-from etcdpy.base.go.os_errors import reason_of
 from etcdpy.base.log_writer import STALL_TIMEOUT_S
+from etcdpy.server.audit.failures import Failure, explain_failure
 
 log = logging.getLogger("etcdpy.audit")
 
@@ -40,8 +40,8 @@ def open_private(path: str) -> int:
 class AuditFile:
     """Appends batches of lines to a file. `put` never blocks.
 
-    Only the caller of `put` changes `queued_bytes`, and only the thread changes `written_bytes` and
-    `error_count`, so they need no lock.
+    Only the caller of `put` changes `queued_bytes`, and only the thread changes `written_bytes`,
+    `error_count` and `failure`, so they need no lock.
     """
 
     def __init__(self, path: str, handle: int, rotate_if_needed: Callable[[int], None]) -> None:
@@ -54,7 +54,7 @@ class AuditFile:
         self._rotate_if_needed = rotate_if_needed
         self._is_regular = stat.S_ISREG(os.fstat(handle).st_mode)
         self._is_torn = self._is_regular and _ends_within_line(path)
-        self.is_failing = False
+        self.failure: Failure | None = None  # of the last attempt to write
         self._is_closing = threading.Event()
         self._batches: SimpleQueue[bytes] = SimpleQueue()  # an empty batch ends the thread
         self._thread = threading.Thread(target=self._run, name="audit log", daemon=True)
@@ -96,16 +96,17 @@ class AuditFile:
                 self._write(batch[self.written_bytes - end_bytes :])
             except OSError as error:
                 self.error_count += 1
-                if not self.is_failing:
-                    log.error("failed to write audit log %s: %s", self._path, reason_of(error))
-                self.is_failing = True
+                failure = explain_failure(self._path, error)
+                if failure != self.failure:
+                    log.error("failed to write audit log %s: %s; %s", self._path, *failure)
+                self.failure = failure
                 if is_last_attempt:
                     return False
                 self._is_closing.wait(RETRY_INTERVAL_S)
             else:
-                if self.is_failing:
+                if self.failure is not None:
                     log.info("resumed writing audit log %s", self._path)
-                self.is_failing = False
+                self.failure = None
                 return True
 
     def _write(self, lines: bytes) -> None:

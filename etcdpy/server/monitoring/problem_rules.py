@@ -57,6 +57,7 @@ class ProblemRules:
         yield from self._check_backup()
         yield from self._check_space()
         yield from self._check_files()
+        yield from self._check_audit_log()
         yield from self._check_load()
         if sources.certificates is not None:
             yield from sources.certificates.find_problems(self._name)
@@ -174,7 +175,7 @@ class ProblemRules:
             yield Problem(Name.DISK, cause, remedy)
 
     def _check_files(self) -> Iterator[Problem]:
-        sources, audit = self._sources, self._sources.audit_log
+        sources = self._sources
         if sources.unreadable:
             cause = f"{self._name} has damaged values that it could not repair"
             severity = CRITICAL if self._has_lasted(cause, BRIEF_S) else WARNING
@@ -183,14 +184,20 @@ class ProblemRules:
         is_overdue = 0 < sources.scrub.completed_s < time.time() - 14 * _DAY_S
         if is_overdue and self._has_lasted(cause, 6 * _HOUR_S):
             yield Problem(Name.DAMAGE, cause, _see("slow-disk"))
-        cause = f"{self._name} cannot write its audit log"
-        if audit is not None and (
-            audit.file.is_failing
-            or (audit.waiting_bytes() > 4 << 20 and self._has_lasted(cause, BRIEF_S))
-        ):
-            yield Problem(Name.AUDIT_LOG, cause, "repair its disk, or free space on it")
         if sources.healer.advice:
             yield Problem(Name.OLD_DATA, f"{self._name}: {sources.healer.advice}")
+
+    def _check_audit_log(self) -> Iterator[Problem]:
+        audit = self._sources.audit_log
+        if audit is None:
+            return
+        cause = f"{self._name} cannot write its audit log"
+        failure = audit.file.failure
+        if failure is not None:
+            yield Problem(Name.AUDIT_LOG, f"{cause}: {failure.cause}", failure.remedy)
+        elif audit.waiting_bytes() > 4 << 20 and self._has_lasted(cause, BRIEF_S):
+            remedy = "check its disk, or the program that reads it"
+            yield Problem(Name.AUDIT_LOG, f"{cause} fast enough", remedy)
 
     def _check_load(self) -> Iterator[Problem]:
         yield from memory_use.check(self._name, *memory_use.measure())

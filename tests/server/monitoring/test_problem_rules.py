@@ -9,6 +9,7 @@ import pytest
 from etcdpy.base.problems import Name, Problem
 from etcdpy.cli.etcdctl.commands.healing.status import render
 from etcdpy.consensus.messages import Role
+from etcdpy.server.audit.failures import Failure
 from etcdpy.server.engine.disk_space import Room
 from etcdpy.server.monitoring import condition_log, problem_rules, process_stats
 from etcdpy.server.settings.config import Config
@@ -38,7 +39,7 @@ SOUND = {
     "kv_machine.store.engine.files": [Mock(size_bytes=2 << 30, dead_bytes=1 << 30)],
     "unreadable": [],
     "scrub.completed_s": 0,
-    "audit_log.file.is_failing": False,
+    "audit_log.file.failure": None,
     "audit_log.waiting_bytes": lambda: 0,
     "healer.advice": "",
     "applier.pending_count": 1000,
@@ -68,7 +69,7 @@ SOUND = {
         ),
         ("unreadable", [1], 60, "critical damage"),
         ("scrub.completed_s", 1, 6 * 3600, "warning damage"),
-        ("audit_log.file.is_failing", True, 0, "warning audit-log"),
+        ("audit_log.file.failure", Failure("it fails", "mend it"), 0, "warning audit-log"),
         ("audit_log.waiting_bytes", lambda: 5 << 20, 60, "warning audit-log"),
         ("healer.advice", "salvage it", 0, "warning old-data"),
         ("applier.pending_count", 1001, 60, "warning overload"),

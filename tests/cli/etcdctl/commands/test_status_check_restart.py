@@ -231,3 +231,49 @@ def test_a_log_that_is_replaced_by_its_copy(single, tmp_path):
     (path,) = single.data_dir.glob("member/log/0*")
     shutil.copy(path, tmp_path / "copy").rename(path)
     expect(single, "CRITICAL", "was replaced")
+
+
+@pytest.mark.parametrize(
+    "fault", ["owner", "owner with access", "mode", "directory's owner", "no directory"]
+)
+def test_an_audit_log_that_fails_on_a_sound_disk(single, tmp_path, fault):
+    if os.geteuid() != 0:
+        pytest.skip("only root can give a file to another user")
+    single.wrap("setpriv", "--bounding-set=-dac_override,-dac_read_search,-fowner")
+    directory = tmp_path / "audit logs"
+    directory.mkdir()
+    path = directory / "audit.log"
+    single.options += (f"--audit-log={path}",)
+    expect(single.start(), "OK")
+    path.rename(tmp_path / "rotated.log")  # as logrotate does
+    if fault == "no directory":
+        directory.rmdir()
+        cause = "no such file or directory"
+    elif fault == "directory's owner":
+        os.chown(directory, 54321, 54321)
+        cause = f"{directory} belongs to user 54321"
+    elif fault == "mode":
+        path.touch(0o400)
+        cause = f"{path} belongs to root and has mode -r--------"
+    else:
+        path.touch()
+        path.chmod(0o600 if fault == "owner" else 0o666)
+        os.chown(path, 54321, 54321)
+        cause = f"{path} belongs to user 54321"
+    etcdctl(single, "put", "delayed-key", "b")
+    expect(single, "WARNING", "cannot write its audit log")
+    report = etcdctl(single, "cluster", "status", "--check", "--accept=disk")
+    assert cause in report
+    assert "its disk" not in report
+    single.wait_for_log(cause)
+    if fault == "no directory":
+        assert f"create the directory {directory}" in report
+        directory.mkdir()
+    elif fault == "directory's owner":
+        assert "give root access to that directory" in report
+        os.chown(directory, 0, 0)
+    else:
+        command = report.partition("run: ")[2].partition(";")[0].partition(" [audit-log]")[0]
+        subprocess.run(["sh", "-c", command], check=True)
+    expect(single, "OK")
+    assert "delayed-key" in path.read_text()
