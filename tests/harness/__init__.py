@@ -101,4 +101,5 @@ Running tests quickly and in isolation:
 - `command_launcher`: the process that stands in for such a command.
 - `command_template`: the process that forks it.
 - `cheap_hashes`: makes password hashes fast.
+- `held_passwords`: holds the password checks of a member in this process.
 """

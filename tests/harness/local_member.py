@@ -8,6 +8,7 @@ from pathlib import Path
 from etcdpy.cluster.membership.clocks import WallClock
 from etcdpy.http.sockets.listeners import open_listeners
 from etcdpy.server.bootstrap.bootstrap import start_up
+from etcdpy.server.bootstrap.tls_setup import NO_TLS, build_client_tls
 from etcdpy.server.member.member import Member
 from etcdpy.server.member.servers import Listeners
 from etcdpy.server.settings.config import Config
@@ -32,9 +33,12 @@ async def running(
 ) -> AsyncIterator[Member]:
     """Start a member, and stop it on exit."""
     config = Config(data_dir=str(path), **settings)
+    tls = NO_TLS
+    if client_url.startswith("https:"):
+        tls = NO_TLS._replace(clients=build_client_tls(config))
     data_dir = DataDir.open(OsFiles(), config.data_dir, config.wal_dir)
     try:
-        member = Member(config, await start_up(config, data_dir), clock=clock)
+        member = Member(config, await start_up(config, data_dir), tls=tls, clock=clock)
         try:
             await member.start(Listeners(open_listeners([client_url]), open_listeners(ANY_PORT)))
             await until(lambda: member.v2.cluster_version is not None)

@@ -15,15 +15,16 @@ from tests.harness.timers import STEADY
 class MemberThread(LoopThread):
     """Serves at `port` during a `with` block, with the given flags of the `etcdpy` command."""
 
-    def __init__(self, *flags: str) -> None:
+    def __init__(self, *flags: str, scheme: str = "http") -> None:
         super().__init__()
         self._settings = values_of_command_line(read_command_line([*STEADY, *flags]))
         self._stack = AsyncExitStack()
         self.port = free_port()
+        self.client_url = f"{scheme}://127.0.0.1:{self.port}"
 
     async def _start(self) -> None:
         path = Path(self._stack.enter_context(TemporaryDirectory()))
-        starting = running(path, client_url=f"http://127.0.0.1:{self.port}", **self._settings)
+        starting = running(path, client_url=self.client_url, **self._settings)
         member = await self._stack.enter_async_context(starting)
         self.backend, self.server = member.v2, member._servers.clients
 
