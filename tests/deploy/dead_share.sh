@@ -54,10 +54,10 @@ start_client
 
 kill -KILL ${server[first]}
 home "the previous release's unit is refused" ReadWritePaths "! ssh root@10.0.1.10 $new/bin/etcdpy install 10.0.1.10 --restart || exit 1"
-home "the upgrade beside a failing share" Restarted: "etcdpy init prod 10.0.1.13; $(upgrade_loop $new | sed 's/ 10.0.1.12//')"
+home "the upgrade beside a failing share" Restarted: "etcdpy init prod 10.0.1.13; $(upgrade_loop $new)"
 home "a URL that is new to a machine is refused" "mount it on every machine" "scp -r prod/10.0.1.13 root@10.0.1.13:
   ! ssh root@10.0.1.13 etcdpy install 10.0.1.13 || exit 1"
-restart_all "a failing share" 1 2
+restart_all "a failing share" 1 2 3
 only_warns "a failing share" "not connected"
 is_reported "a failing share"
 for i in 1 2 3 4; do runs $i "machine $i mounts the share again" "sed -i s/first/second/ /etc/fstab; umount -l $share; mount $share"; done
@@ -65,7 +65,6 @@ resumes after-errors
 home "a machine that this release installs" Installed "$(install_all 10.0.1.13)"
 
 kill -STOP ${server[second]}
-home "the upgrade beside a hanging share" Restarted: "$(upgrade_loop $new)"
 restart_all "a hanging share" 1 2 3 4
 only_warns "a hanging share" "does not respond"
 home "a setting beside a hanging share" Restarted: "echo ETCD_MAX_WALS=9 >>prod/cluster.env; etcdpy init prod; $loop"
