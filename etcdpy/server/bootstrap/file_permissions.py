@@ -8,7 +8,6 @@ Source: spec/v2/config.md section 5, spec/v2/tls.md section 2.
 
 import logging
 import os
-import pwd
 import shlex
 import stat
 from collections.abc import Iterator
@@ -18,6 +17,7 @@ from pathlib import Path
 from etcdpy.base.errors import ConfigError, FatalError
 from etcdpy.base.go.gotext import go_quote
 from etcdpy.store.directory.layout import MEMBER_NAME, VERSIONS_NAME, Layout
+from etcdpy.store.disk.permissions import describe_ownership, find_obstacle, user_name
 
 log = logging.getLogger("etcdpy.pkg.fileutil")
 
@@ -67,7 +67,7 @@ def warn_if_restored_for_another_user(layout: Layout) -> None:
         with suppress(OSError):
             for place in (path, os.path.dirname(os.path.abspath(path))):
                 if (found := os.stat(place)).st_uid != 0:
-                    user = _name_of(found.st_uid)
+                    user = user_name(found.st_uid)
                     log.warning(
                         "the new files belong to root, but %s belongs to %s: if the member runs as"
                         " that user, first run: %s",
@@ -97,31 +97,15 @@ def _describe_denial(layout: Layout, denied: str) -> str:
     path = Path(os.path.abspath(denied))
     roots = [os.path.abspath(root) for root in layout if root]
     is_related = any(path.is_relative_to(r) or Path(r).is_relative_to(path) for r in roots)
-    obstacle = _find_obstacle(path) if is_related else None
+    obstacle = find_obstacle(path) if is_related else None
     if obstacle is None:
         return ""
-    found, user = obstacle.stat(), _name_of(os.geteuid())
-    text = (
-        f"{obstacle} belongs to {_name_of(found.st_uid)} and has mode"
-        f" {stat.filemode(found.st_mode)}, and the member runs as {user}"
-    )
+    text = describe_ownership(obstacle)
     if not any(map(obstacle.is_relative_to, roots)):  # it may be /var/lib, which is not ours
         return f"{text}: give that user access, or choose another directory"
-    if found.st_uid == os.geteuid():
+    if obstacle.stat().st_uid == os.geteuid():
         return f"{text}: to correct the mode, run: chmod -R u+rwX {_arguments_of(layout)}"
     return f"{text}: as root, run: {_chown_command(os.geteuid(), os.getegid(), layout)}"
-
-
-def _find_obstacle(path: Path) -> Path | None:
-    """Return the first of `path` and its parents whose permissions forbid using or creating it."""
-    needs = [(parent, os.X_OK) for parent in reversed(path.parents)]
-    needs.append((path, os.R_OK | os.W_OK | (os.X_OK if os.path.isdir(path) else 0)))
-    if not os.path.isdir(path):
-        needs.append((path.parent, os.W_OK))
-    for one, mode in needs:
-        if os.path.exists(one) and not os.access(one, mode):
-            return None if os.statvfs(one).f_flag & os.ST_RDONLY and mode & os.W_OK else one
-    return None
 
 
 def _chown_command(user_id: int, group_id: int, layout: Layout) -> str:
@@ -134,13 +118,6 @@ def _arguments_of(layout: Layout) -> str:
     inner = (os.path.join(layout.path, MEMBER_NAME), *layout.legacy_directories)
     paths = [path for path in layout if os.path.exists(path)] + list(filter(os.path.islink, inner))
     return shlex.join(dict.fromkeys(map(os.path.realpath, paths)))
-
-
-def _name_of(user_id: int) -> str:
-    try:
-        return pwd.getpwuid(user_id).pw_name
-    except KeyError:  # as is usual in a container
-        return f"user {user_id}"
 
 
 def _mode_of(path: str) -> int | None:

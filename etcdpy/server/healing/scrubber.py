@@ -143,7 +143,11 @@ class Scrubber:
 
     def _report_failure(self, error: FatalError) -> None:
         self.stats.failure_count += 1
-        log.error("the scrubber could not check or repair a file; check the disk: %s", error)
+        cause = error.__cause__
+        while cause is not None and not isinstance(cause, PermissionError):
+            cause = cause.__cause__
+        suspect = "the disk" if cause is None else "its owner and mode"
+        log.error("the scrubber could not check or repair a file; check %s: %s", suspect, error)
 
     def _record(self, detail: str) -> None:
         self._replica.journal.record(Action.REPAIR_FILE, self._replica.member_id, detail)

@@ -4,7 +4,6 @@ import os
 from functools import partial
 
 from etcdpy.base.errors import ConfigError
-from etcdpy.base.go.os_errors import reason_of
 from etcdpy.cluster.membership.journal import Action
 from etcdpy.consensus.messages import Role
 from etcdpy.http.exchange import Exchange
@@ -13,6 +12,7 @@ from etcdpy.http.messages.wire import Caller
 from etcdpy.mvcc.lease.requests import LeaseRevoke
 from etcdpy.mvcc.results import Result
 from etcdpy.server.audit import fields
+from etcdpy.server.audit.failures import explain_failure
 from etcdpy.server.audit.file import AuditFile, open_private
 from etcdpy.server.audit.log import AuditLog
 from etcdpy.server.member.cross_api_auth import v2_caller
@@ -41,9 +41,9 @@ def open_file(config: Config) -> AuditFile:
     try:
         handle = open_private(config.audit_log)
     except OSError as error:
-        raise ConfigError(
-            f"cannot open --audit-log {config.audit_log}: {reason_of(error)}"
-        ) from None
+        cause, remedy = explain_failure(config.audit_log, error)
+        message = f"cannot open --audit-log {config.audit_log}: {cause}; {remedy}"
+        raise ConfigError(message) from None
     # Rotation must rename the file itself, not a link to it such as /dev/stdout.
     is_file = os.path.isfile(config.audit_log)
     path = os.path.realpath(config.audit_log) if is_file else config.audit_log

@@ -314,7 +314,7 @@ def test_a_restart_does_not_repeat_expiries(tmp_path: Path) -> None:
 
 def test_an_unwritable_path_fails_at_start_up(tmp_path: Path) -> None:
     server = Server(data_dir=tmp_path / "data", audit_log=tmp_path / "missing" / "audit.log")
-    with pytest.raises(ConfigError, match="cannot open --audit-log"):
+    with pytest.raises(ConfigError, match=r"cannot open --audit-log .*; create the directory"):
         server.start()
 
 

@@ -156,6 +156,20 @@ async def test_unrepairable_damage_is_reported_and_the_pass_continues(monkeypatc
 
 
 @in_loop
+async def test_a_denied_read_is_not_blamed_on_the_disk(caplog) -> None:
+    def fail(path: str) -> None:
+        if path.endswith(".snapshot"):
+            raise OSError(errno.EACCES, "Permission denied")
+
+    async with running(Disk()) as member:
+        await fill(member)
+        note_reads(member.disk, fail)
+        await scrub(member)
+    assert "check its owner and mode" in caplog.text
+    assert "check the disk" not in caplog.text
+
+
+@in_loop
 async def test_large_frames_are_read_at_the_rate_limit_and_bypass_the_cache(monkeypatch) -> None:
     pauses_s: list[float] = []
 
