@@ -170,6 +170,11 @@ def _find_original(request: JoinRequest, view: View, planner: Planner) -> str:
 
 def _find_obstacle(request: JoinRequest, view: View, planner: Planner) -> str:
     """Return why this member cannot make the joiner a learner now, or ""."""
+    if not view.members:  # it knows neither the feature level nor the voters
+        return (
+            f"member {view.own_id:x} has not received the cluster's data; if that lasts, its"
+            " /readyz says why"
+        )
     if request.level < view.level:
         return (
             f"the cluster is at feature level {view.level}, above this member's {request.level};"

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Final
 
 from etcdpy.base.condition import Reason, State
 from etcdpy.base.loops import running_loop
+from etcdpy.base.manual import MANUAL
 from etcdpy.base.tasks import spawn
 from etcdpy.cluster.membership.members import Cluster
 from etcdpy.cluster.peers.failures import is_certificate_failure
@@ -48,6 +49,13 @@ EVIDENCE_LASTS: Final = 3
 GRACE: Final = 1
 
 _DISK_STATES: Final = (State.STUCK, State.STALLED, State.FULL)
+_NOTHING_RECEIVED: Final = Reason(
+    State.NO_QUORUM,
+    "it has no leader, and has not received the cluster's data",
+    "start or reconnect the other members; only if the data of a majority is permanently lost, run"
+    " 'etcdpy recover' on a member that has data, or restore a backup;"
+    f" see {MANUAL}/runbooks/recover-quorum.md",
+)
 _REFUSAL: Final = "etcdserver: the cluster advances without this member: "
 
 
@@ -171,7 +179,10 @@ class LeftBehindMonitor:
         # If a quorum is possible without those peers, the fault is theirs.
         if causes and len(voters) - len(causes) < majority(len(voters)):
             return reasons.explain_rejection(replica.member_id, causes[0])
-        reason = reasons.explain_no_quorum(reasons.names_of(absent))
+        if voters:
+            reason = reasons.explain_no_quorum(reasons.names_of(absent))
+        else:  # the member list arrives with the data
+            reason = _NOTHING_RECEIVED
         if self._loop.time() - self._stranger_s < DIAL_LASTS_S:
             reason = reasons.suspect_recovery(reason, self._stranger_url)
         return reasons.blame_certificate(reason, self._find_certificate_failure(absent))

@@ -94,6 +94,7 @@ def test_a_repeated_request_is_accepted_by_any_member_without_a_change() -> None
         (WIPED._replace(cluster_id=5), LOST, "the peer belongs to cluster c1, not 5"),
         (WIPED._replace(level=SELF_HEALING - 1), LOST, "above this member's 6"),
         (WIPED, LOST._replace(level=SELF_HEALING - 1), "automatic changes need level 7"),
+        (WIPED, LOST._replace(level=1, members=()), "has not received the cluster's data"),
         (WIPED, LOST._replace(leader_id=0), "the cluster has no leader"),
         (WIPED, LOST._replace(leader_id=3), "the cluster has no leader"),
         (WIPED, LOST._replace(leader_id=2), "the leader, member 2, has not responded"),

@@ -117,6 +117,7 @@ async def _reboot(world: World, first_images: dict[Node, Disk], recoveries: list
         await _check_one_cluster(world)
     restores = world.shared_flags.get("if_empty") == "restore" and BUCKET.objects
     if are_all_empty and restores:
+        await empty_unfilled_members(world)
         await world.expect_service(world.nodes, "although --if-empty=restore has a backup")
     await _sort_out_retired(world, {node for node in states if states[node] == "intact"})
     world.note("the faults end")
@@ -161,6 +162,21 @@ async def _stop_old_majority(world: World, recovery: Recovery, states: dict[Node
             world.wipe(node)
             node.start()
     world.ledger.note_fork()
+
+
+async def empty_unfilled_members(world: World) -> None:
+    """Do the operator's part for members that had joined, but received nothing before the loss.
+
+    A limit: such a member has a store, so `--if-empty=restore` waits.
+    """
+    for node in world.nodes:
+        if "the log ends at index 0 of term 0" not in "".join(node.process.output):
+            continue
+        _, readiness = await node.request("/readyz")
+        if "it has no leader, and has not received the cluster's data" in readiness:
+            world.note("a member that has received nothing is emptied", node)
+            world.wipe(node)
+            node.start()
 
 
 async def _check_one_cluster(world: World) -> None:

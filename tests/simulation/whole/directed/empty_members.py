@@ -2,7 +2,11 @@
 
 import asyncio
 
+from tests.simulation.whole.node import Node
+from tests.simulation.whole.past import empty_unfilled_members
 from tests.simulation.whole.scenarios import create_cluster, finish
+from tests.simulation.whole.system.kernel import KERNEL
+from tests.simulation.whole.violation import fail
 from tests.simulation.whole.world import Mode, World
 
 
@@ -83,4 +87,40 @@ async def refused_founders_forget_the_cluster_without_a_repair_flag(seed: int) -
     last.start()
     await asyncio.sleep(10)
     assert await world.ledger.read(first) == frozenset()
+    return world
+
+
+async def a_member_that_has_received_nothing_explains_why_no_restore_begins(seed: int) -> World:
+    """A limit: the others lose their disks just after they have admitted a repaired member."""
+    world = World(seed, Mode.JOIN, 3)
+    world.back_up_continuously("restore")
+    await create_cluster(world)
+    await world.write(5)
+    await asyncio.sleep(5)
+    repaired, *others = world.nodes
+
+    def kill_others_at_admission(_node: Node, text: str) -> None:
+        if "was admitted to the cluster" in text:
+            for node in others:
+                KERNEL.at(KERNEL.now, node.kill)
+
+    world.observers.append(kill_others_at_admission)
+    world.wipe(repaired)
+    repaired.start()
+    await asyncio.sleep(5)
+    world.observers.remove(kill_others_at_admission)
+    repaired.kill()
+    for node in others:
+        world.wipe(node)
+    for node in world.nodes:
+        node.start()
+    await asyncio.sleep(10)
+    for node in world.nodes:
+        _, readiness = await node.request("/readyz")
+        if "has not received the cluster's data" not in readiness:
+            fail(f"{node} names a wrong cause: {readiness}")
+    await empty_unfilled_members(world)
+    await world.expect_service(world.nodes, "after the remedy")
+    if await world.ledger.read(repaired) != {*world.ledger.writes}:
+        fail("the backup was not restored")
     return world
