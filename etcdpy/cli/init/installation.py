@@ -79,7 +79,7 @@ class Installation:
         self.needs_restart = is_affected or old_unit != new_unit
         replaced = {SETTINGS: texts[1]} if texts[0] != texts[1] else {}
         #: All variables with which systemd would start the member now, and after `write`.
-        self.loaded = unit_files.read_environment(old_unit, {}, state["Environment"])
+        self.loaded = unit_files.read_loaded_environment(state)
         self.upcoming = unit_files.read_environment(new_unit, replaced)
         for warning in self._list_warnings(texts[1]):
             print(printable(f"Warning: {warning}"))

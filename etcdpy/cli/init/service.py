@@ -50,7 +50,7 @@ POLL_S: Final = 0.5
 _STOP_TIMEOUT_S: Final = 120.0
 _PROPERTIES: Final = (
     "ActiveState,Result,StatusText,NRestarts,InvocationID,UnitFileState,MainPID,Environment,"
-    "ExecMainStartTimestampMonotonic"
+    "EnvironmentFiles,UnsetEnvironment,ExecMainStartTimestampMonotonic"
 )
 
 
@@ -65,7 +65,9 @@ def read_state() -> dict[str, str]:
     state = dict.fromkeys(_PROPERTIES.split(","), "")
     for line in systemctl("show", f"-p{_PROPERTIES}", "etcdpy").split("\n"):
         name, _, value = line.partition("=")
-        if name in state:
+        if state.get(name):  # EnvironmentFiles has a line for each file
+            state[name] += f"\n{value}"
+        elif name in state:
             state[name] = value
     return state
 

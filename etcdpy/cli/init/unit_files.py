@@ -1,4 +1,4 @@
-"""Finds the variables that systemd would give the member, from the files alone.
+"""Finds the variables that systemd would give the member, now and after an installation.
 
 `systemctl show` knows a unit only once it is installed and loaded, which is too late for a check.
 Source: systemd.unit(5), systemd.syntax(7), and "Environment" in systemd.exec(5).
@@ -15,7 +15,7 @@ from typing import Final
 
 from etcdpy.cli.init import variables
 from etcdpy.cli.init.files import read_text
-from etcdpy.cli.init.service import UNIT
+from etcdpy.cli.init.service import SETTINGS, UNIT
 
 #: A drop-in hides those of the same name in later directories.
 _UNIT_DIRECTORIES: Final = (
@@ -69,24 +69,37 @@ def list_drop_ins() -> list[Path]:
     return [by_name[name] for name in sorted(by_name) if by_name[name].is_file()]
 
 
-def read_environment(
-    unit: str, replaced: Mapping[Path, str], loaded: str | None = None
-) -> dict[str, str]:
+def read_environment(unit: str, replaced: Mapping[Path, str]) -> dict[str, str]:
     """Return the variables that this unit, the drop-ins and their files set. Raises: OSError.
 
-    `replaced` has the texts that files are going to have. `loaded` is the property `Environment`
-    of `systemctl show`, which then stands in for the lines of that name.
+    `replaced` has the texts that files are going to have.
     """
     texts = [unit, *map(read_text, list_drop_ins())]
-    assignments = _list_words(texts, "Environment") if loaded is None else _split(loaded)
+    patterns = [
+        _expand(value).removeprefix("-") for value in _list_values(texts, "EnvironmentFile")
+    ]
+    unset = _list_words(texts, "UnsetEnvironment")
+    return _combine(_list_words(texts, "Environment"), patterns, unset, replaced)
+
+
+def read_loaded_environment(state: Mapping[str, str]) -> dict[str, str]:
+    """Return the variables of the unit that systemd has loaded. Raises: OSError."""
+    patterns = re.findall(r"(?m)^(.*) \(ignore_errors=\w+\)$", state["EnvironmentFiles"])
+    unset = _split(state["UnsetEnvironment"])
+    return _combine(_split(state["Environment"]), patterns or [str(SETTINGS)], unset, {})
+
+
+def _combine(
+    assignments: list[str], patterns: list[str], unset: list[str], replaced: Mapping[Path, str]
+) -> dict[str, str]:
+    """The files override the unit's own assignments, wherever their lines are."""
     environment = {}
     for assignment in assignments:
         name, separator, value = assignment.partition("=")
         if separator:
             environment[name] = value
-    for pattern in _list_values(texts, "EnvironmentFile"):
-        environment |= _read_files(_expand(pattern).removeprefix("-"), replaced)
-    unset = _list_words(texts, "UnsetEnvironment")
+    for pattern in patterns:
+        environment |= _read_files(pattern, replaced)
     return {
         name: value
         for name, value in environment.items()

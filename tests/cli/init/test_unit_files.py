@@ -32,3 +32,20 @@ def test_a_drop_in_counts_as_it_does_for_systemd(machine, files, directory):
     (machine.root / "var/lib/etcdpy/data/member").mkdir(parents=True)
     output = machine.install("prod/db1", "--data=/var/lib/etcdpy/data")
     assert re.findall("Unless you move it to (.*),", output) == ([directory] if directory else [])
+
+
+def test_a_crashing_member_is_not_restarted_with_a_file_that_systemd_has_not_loaded(machine):
+    machine.install("prod/db1")
+    (machine.root / "var/lib/etcdpy/data/member").mkdir(parents=True)
+    (machine.root / "etc/other.env").write_text(OWN)
+    drop_in = machine.root / "etc/systemd/system/etcdpy.service.d/a.conf"
+    drop_in.parent.mkdir()
+    drop_in.write_text("[Service]\nEnvironmentFile=/etc/other.env\n")
+    words = ("prod/db1", "--restart", "--build=/opt/etcdpy", "--dry-run")
+    loaded = "/etc/etcdpy.env (ignore_errors=no)"
+    machine.set_service("activating", "exit-code", EnvironmentFiles=loaded)
+    assert "the member starts empty. Nothing was changed" in machine.install(*words, code=1)
+
+    loaded += "\nEnvironmentFiles=/etc/other.env (ignore_errors=no)"
+    machine.set_service("activating", "exit-code", EnvironmentFiles=loaded)
+    assert "starts empty" not in machine.install(*words)
