@@ -9,7 +9,7 @@ from typing import Any
 
 from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
-from jwt import PyJWS, PyJWTError
+from jwt import Key, PyJWS, PyJWTError
 from jwt.algorithms import Algorithm, HMACAlgorithm, get_default_algorithms
 
 from etcdpy.base.errors import ConfigError
@@ -52,6 +52,11 @@ class Signer:
         self._algorithm = algorithm
         self._jws = PyJWS(algorithms=[])
         self._jws.register_algorithm(algorithm, method)
+        # PyJWT deprecates keys that are not bound to an algorithm.
+        if self._private is not None:
+            self._private = Key.load(self._private, algorithm, jws=self._jws)
+        if self._public is not None:
+            self._public = Key.load(self._public, algorithm, jws=self._jws)
 
     def _load_pair(self, name: str, method: Algorithm, private: bytes, public: bytes) -> None:
         try:

@@ -65,7 +65,7 @@ def test_a_certificate_is_a_public_key_and_pem_is_a_secret(
     else:
         # HMAC hashes a secret of this length first, and PyJWT has no objection to the digest.
         key = hashlib.sha256(pair.key.read_bytes()).digest()
-    assert jwt.decode(token, key, [method])["username"] == "root"
+    assert jwt.decode(token, jwt.Key.load(key, method), [method])["username"] == "root"
 
 
 def test_a_password_need_not_be_utf_8(kind: Kind, tmp_path: Path) -> None:

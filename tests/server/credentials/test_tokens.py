@@ -148,13 +148,17 @@ def test_any_member_with_the_key_can_verify_a_signed_token(algorithm: str) -> No
 )
 def test_an_incomplete_or_expired_token_is_invalid(claims: dict[str, Any]) -> None:
     tokens = SignedTokens("HS256", *SECRET, None)
-    assert tokens.find(jwt.encode(claims, SECRET[0], "HS256").encode()) is None
+    assert (
+        tokens.find(jwt.encode(claims, jwt.Key.load(SECRET[0], "HS256"), "HS256").encode()) is None
+    )
 
 
 def test_a_token_of_another_algorithm_is_invalid() -> None:
     tokens = SignedTokens("HS256", *SECRET, 60.0)
     claims = {"username": "bob", "revision": 7}
-    assert tokens.find(jwt.encode(claims, SECRET[0], "HS512").encode()) is None
+    assert (
+        tokens.find(jwt.encode(claims, jwt.Key.load(SECRET[0], "HS512"), "HS512").encode()) is None
+    )
     assert tokens.find(jwt.encode(claims, "", "none").encode()) is None
 
 
@@ -184,7 +188,9 @@ def test_a_token_is_valid_only_between_its_times() -> None:
     tokens, now_s = SignedTokens("HS256", *SECRET, None), int(time.time())
 
     def is_valid(**times: object) -> bool:
-        token = jwt.encode({"username": "bob", "revision": 3, **times}, SECRET[0], "HS256")
+        token = jwt.encode(
+            {"username": "bob", "revision": 3, **times}, jwt.Key.load(SECRET[0], "HS256"), "HS256"
+        )
         return tokens.find(token.encode()) is not None
 
     assert is_valid()
