@@ -22,7 +22,7 @@ ALWAYS = {
     "fcntl": "F_GETFL F_SETFL LOCK_EX LOCK_NB LOCK_SH LOCK_UN fcntl flock ioctl",
     "mmap": "ACCESS_READ MAP_PRIVATE mmap",
     "os": """
-        chown defpath execve fchmod fchown waitpid WNOHANG
+        chown defpath execve fchmod fchown getsid waitpid WNOHANG
         O_APPEND O_CLOEXEC O_CREAT O_DIRECTORY O_EXCL O_NONBLOCK O_RDONLY O_RDWR O_TRUNC O_WRONLY
         PathLike
         SEEK_END _exit chmod close cpu_count devnull dup dup2 environ environb fdopen fsdecode
@@ -36,7 +36,8 @@ ALWAYS = {
     "select": "POLLHUP PIPE_BUF POLLIN POLLNVAL POLLOUT poll select",
     "signal": """
         SIGCHLD SIGHUP SIGINT SIGKILL SIGPIPE SIGQUIT SIGTERM SIGUSR1 SIG_DFL SIG_IGN SIG_SETMASK
-        SIGALRM SIGCONT SIGTSTP SIGUSR2 SIGWINCH
+        SIGALRM SIGCONT SIGTSTP SIGUSR2 SIGWINCH SIGBUS SIGFPE SIGILL SIGSEGV SIGSTOP SIGTTIN
+        SIGTTOU SIGURG valid_signals
         SIG_UNBLOCK Signals getsignal pthread_sigmask raise_signal set_wakeup_fd signal strsignal
     """,
     "socket": """
