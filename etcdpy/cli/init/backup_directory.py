@@ -19,7 +19,7 @@ from etcdpy.base.manual import MANUAL
 from etcdpy.base.progress import printable
 from etcdpy.cli.init.files import read_text
 from etcdpy.cli.init.templates import STATE
-from etcdpy.cli.init.unit_files import _list_words, list_drop_ins
+from etcdpy.cli.init.unit_files import list_drop_ins, list_words
 from etcdpy.server.backup.opening import parse_backup_url
 
 #: A share that takes longer counts as hanging.
@@ -63,7 +63,6 @@ class BackupDirectory:
 
     def __init__(
         self,
-        folder_settings: Mapping[str, str],
         old_settings: Mapping[str, str],
         new_settings: Mapping[str, str],
         new_unit: str,
@@ -126,7 +125,7 @@ def _find_absolute_directory(settings: Mapping[str, str]) -> str:
 def _list_writable_paths(unit: str) -> list[str]:
     """Return the paths in `ReadWritePaths` of a unit and its drop-ins."""
     texts = [unit, *map(read_text, list_drop_ins())]
-    return [word.lstrip("-+") for word in _list_words(texts, "ReadWritePaths")]
+    return [word.lstrip("-+") for word in list_words(texts, "ReadWritePaths")]
 
 
 def _find_problem(path: str) -> str:

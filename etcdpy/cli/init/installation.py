@@ -72,7 +72,8 @@ class Installation:
         self.must_start = self._is_first and not self._is_held
         texts, (old_unit, new_unit) = _preview(folder, SETTINGS), _preview(folder, UNIT)
         self.old, self.new = map(variables.parse, texts)
-        self._backup = BackupDirectory(self.settings, self.old, self.new, new_unit)
+        self._has_new_unit = old_unit != new_unit
+        self._backup = BackupDirectory(self.old, self.new, new_unit)
         #: The variables in which the machine keeps an edit of its own.
         self.edits = variables.compare(texts[1], read_text(folder / SETTINGS.name))
         is_affected = running.is_affected(state, variables.compare(*texts))
@@ -132,7 +133,8 @@ class Installation:
         # A member that has data cannot found an empty cluster, so it stays enabled.
         is_enabled = state["UnitFileState"] == "enabled"
         is_in_use = not service.is_stopped(state) or (self.has_data and is_enabled)
-        _register(is_prepared=self._is_held and (self._is_first or not is_in_use))
+        is_prepared = self._is_held and (self._is_first or not is_in_use)
+        _register(is_prepared=is_prepared, has_new_unit=self._has_new_unit)
         return bool(notes)
 
     def start_if_new(self) -> None:
@@ -271,10 +273,14 @@ def _preview(folder: Path, path: Path) -> tuple[str, str]:
     return read_text(path) if path.exists() else "", new
 
 
-def _register(*, is_prepared: bool) -> None:
+def _register(*, is_prepared: bool, has_new_unit: bool) -> None:
     if is_prepared:
         service.DROP_IN.parent.mkdir(exist_ok=True)
         write_file(service.DROP_IN, service.DROP_IN_TEXT.encode(), PUBLIC)
         write_file(PREPARED, b"")
-    service.systemctl("daemon-reload")
-    service.systemctl("disable" if is_prepared else "enable", "--quiet", "etcdpy")
+    # Both commands reload systemd, which waits 90 s for any share in /etc/fstab that hangs.
+    state = service.read_state()
+    if has_new_unit or state["NeedDaemonReload"] != "no":
+        service.systemctl("daemon-reload")
+    if is_prepared or state["UnitFileState"] != "enabled":
+        service.systemctl("disable" if is_prepared else "enable", "--quiet", "etcdpy")

@@ -50,7 +50,7 @@ POLL_S: Final = 0.5
 _STOP_TIMEOUT_S: Final = 120.0
 _PROPERTIES: Final = (
     "ActiveState,Result,StatusText,NRestarts,InvocationID,UnitFileState,MainPID,Environment,"
-    "EnvironmentFiles,UnsetEnvironment,ExecMainStartTimestampMonotonic"
+    "EnvironmentFiles,UnsetEnvironment,ExecMainStartTimestampMonotonic,NeedDaemonReload"
 )
 
 

@@ -78,8 +78,8 @@ def read_environment(unit: str, replaced: Mapping[Path, str]) -> dict[str, str]:
     patterns = [
         _expand(value).removeprefix("-") for value in _list_values(texts, "EnvironmentFile")
     ]
-    unset = _list_words(texts, "UnsetEnvironment")
-    return _combine(_list_words(texts, "Environment"), patterns, unset, replaced)
+    unset = list_words(texts, "UnsetEnvironment")
+    return _combine(list_words(texts, "Environment"), patterns, unset, replaced)
 
 
 def read_loaded_environment(state: Mapping[str, str]) -> dict[str, str]:
@@ -120,7 +120,8 @@ def _read_files(pattern: str, replaced: Mapping[Path, str]) -> dict[str, str]:
     return environment
 
 
-def _list_words(texts: list[str], key: str) -> list[str]:
+def list_words(texts: list[str], key: str) -> list[str]:
+    """Return the words of a key in the section [Service] of a unit and its drop-ins."""
     return [_expand(word) for value in _list_values(texts, key) for word in _split(value)]
 
 

@@ -54,6 +54,23 @@ def test_a_setting_is_installed_beside_a_dead_share(machine, run_beside, state, 
     run_beside(state, "uninstall", "--delete-data")
 
 
+def test_systemd_is_reloaded_only_for_a_changed_unit(machine):
+    """A reload waits 90 s for a hanging share in /etc/fstab."""
+    machine.install("prod/db1")
+    commands = machine.root / "systemctl.log"
+    commands.write_text("")
+    machine.set_service("active", "success", UnitFileState="enabled", NeedDaemonReload="no")
+    append("prod/db1/etcdpy.env", "ETCD_MAX_WALS=9")
+    machine.install("prod/db1")
+    assert commands.read_text() == ""
+    append(_UNIT, "# An edit.")
+    machine.install("prod/db1")
+    assert commands.read_text() == "daemon-reload\n"
+    machine.set_service("active", "success", UnitFileState="enabled", NeedDaemonReload="yes")
+    machine.install("prod/db1")
+    assert commands.read_text() == "daemon-reload\n" * 2
+
+
 def test_a_known_directory_that_is_missing_gets_a_warning(machine):
     machine.install("prod/db1")
     Path("backup").resolve().rmdir()
