@@ -18,12 +18,19 @@ _ESCAPE: Final = re.compile(r"\\([0-7]{3})")
 
 def explain_unmounted_share(directory: str) -> str:
     """Return a problem and its remedy if the directory's share is not mounted, or else ""."""
-    spellings = (Path(os.path.abspath(directory)), Path(os.path.realpath(directory)))
+    real_directory = Path(os.path.realpath(directory))
+    spellings = (Path(os.path.abspath(directory)), real_directory)
     for share in _list_shares():
         holds_directory = any(path.is_relative_to(share) for path in spellings)
-        if holds_directory and not os.path.ismount(os.path.realpath(share)):
+        if holds_directory and not _has_mount(os.path.realpath(share), real_directory):
             return f"{share} is not mounted; mount it, or remove it from {FSTAB}"
     return ""
+
+
+def _has_mount(share: str, directory: Path) -> bool:
+    """Return whether the share is mounted, or another file system between it and the directory."""
+    below = [path for path in (directory, *directory.parents) if path.is_relative_to(share)]
+    return os.path.ismount(share) or any(os.path.ismount(path) for path in below)
 
 
 def _list_shares() -> list[str]:

@@ -230,3 +230,28 @@ def test_a_command_and_its_children_are_killed_with_the_session(fault, ctl, star
         with stopped(*([ctl.member] if fault == "hang" else [])):
             assert holder.end() == (1, "Error: session expired\n")
         wait_until(lambda: not any(map(is_running, pids)), DEADLINE_S, "the command is gone")
+
+
+def test_a_worker_that_has_got_the_groups_signal_may_clean_up(start, tmp_path):
+    work = tmp_path / "work.sh"
+    work.write_text(
+        "clean_up() { trap - TERM; sleep 0.5; echo clean; exit; }\n"
+        "trap clean_up TERM; echo started\n"
+        "while :; do sleep 0.05; done 2>/dev/null"
+    )
+    words = ("lock", "--ttl=600", "door", "--", "sh", "-c", f"sh {work}; :")
+    with start(WITH_DEFAULT_SIGNALS, *words) as holder:
+        holder.wait_for("started")
+        os.killpg(holder.process.pid, SIGTERM)
+        code, errors = holder.end()
+        assert (code, holder.out) == (255, "started\nclean\n")
+        assert "the command has left processes behind" in errors
+
+
+def test_a_command_that_succeeds_after_a_signal_may_leave_a_process_behind(start):
+    script = "trap 'exit 0' USR1; sleep 600 & echo $!; while :; do sleep 0.05; done"
+    with start(WITH_DEFAULT_SIGNALS, "lock", "door", "--", "sh", "-c", script) as holder:
+        holder.wait_for("\n")
+        holder.process.send_signal(signal.SIGUSR1)
+        assert holder.end() == (0, "")
+        assert is_running(holder.out.strip())

@@ -130,6 +130,13 @@ def test_a_share_that_is_not_mounted_yet_is_no_empty_backup(list_in_fstab, monke
     assert target.list_folders() == ["t"]
 
 
+def test_a_share_above_the_backups_own_mount_does_not_count(list_in_fstab, monkeypatch):
+    target = list_in_fstab("nfs nofail")
+    os.mkdir(target.url)
+    monkeypatch.setattr(os.path, "ismount", lambda path: str(path) == target.url)
+    assert target.list_folders() == []
+
+
 @pytest.mark.parametrize("line", ["nfs noauto", "none bind", "ext4 defaults"])
 def test_other_lines_of_fstab_do_not_count(list_in_fstab, line):
     assert list_in_fstab(line).list_folders() == []

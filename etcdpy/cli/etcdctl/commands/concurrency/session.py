@@ -2,6 +2,7 @@
 
 import os
 import signal
+import sys
 from collections.abc import Mapping, Sequence
 from contextlib import closing, suppress
 from threading import Thread
@@ -26,6 +27,9 @@ _COMMAND_KILLED: Final = 255
 _KEYBOARD_SIGNALS: Final = (signal.SIGINT, signal.SIGQUIT)
 #: How often to look for the processes that an interrupted command has left behind.
 _POLL_S: Final = 0.1
+#: The time before those get SIGTERM. They have usually got the first signal too, from a terminal or
+#: from `timeout`, and a second one would cut their clean-up short.
+_ORPHAN_GRACE_S: Final = 10.0
 #: The time that a command gets to restore the terminal after Ctrl-Z, before it is stopped.
 _SUSPEND_GRACE_S: Final = 0.1
 
@@ -93,7 +97,8 @@ class Session:
         self._signals.catch([*ENDING, *SUSPENDING, signal.SIGCONT])
         try:
             job = Job(children.start(command, variables), variables)
-            if self._wait_for_child(job):
+            is_interrupted = self._wait_for_child(job)
+            if is_interrupted and job.child.returncode:
                 self._end_orphans(job)
         finally:
             self._signals.release(SUSPENDING)
@@ -121,9 +126,21 @@ class Session:
 
     def _end_orphans(self, job: Job) -> None:
         """End what the command has left running, as a killed shell does. Raises: CtlError."""
-        children.send(job.find_processes(), signal.SIGTERM)
+        if not job.find_processes():
+            return
+        with suppress(OSError):  # the terminal is gone after a SIGHUP
+            print(
+                "etcdctl: the command has left processes behind; holding the lock until they end,"
+                f" and sending them SIGTERM in {_ORPHAN_GRACE_S:.0f} s",
+                file=sys.stderr,
+                flush=True,
+            )
+        terminate_s: float | None = monotonic() + _ORPHAN_GRACE_S
         while orphans := job.find_processes():
             self._check_lease(job)
+            if terminate_s is not None and monotonic() >= terminate_s:
+                children.send(orphans, signal.SIGTERM)
+                terminate_s = None
             while (number := self._next_ending_signal(job)) is not None:
                 if not _is_from_keyboard(number):
                     children.send(orphans, number)
