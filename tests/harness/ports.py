@@ -5,6 +5,7 @@ therefore takes its ports from blocks that it locks, for its lifetime, in a dire
 user's test runs. No block overlaps the ephemeral port range.
 """
 
+import atexit
 import contextlib
 import fcntl
 import functools
@@ -128,7 +129,9 @@ _DRAWING = threading.Lock()
 def _own() -> PortBlocks:
     """Return the blocks of this process, which stay locked until it exits."""
     directory = Path(tempfile.gettempdir()) / f"etcdpy-test-ports-{os.getuid()}"
-    return PortBlocks(directory, ports_to_listen_at(read_ephemeral()))
+    blocks = PortBlocks(directory, ports_to_listen_at(read_ephemeral()))
+    atexit.register(blocks.close)  # otherwise Python warns of the open lock files
+    return blocks
 
 
 def free_port() -> int:

@@ -3,7 +3,7 @@
 The first member to reach an index defines the truth, and the others are compared with it: the
 committed and applied entries, the events, the tree's digest and the configuration.
 
-Source: Raft (extended), Figure 3, State Machine Safety; DESIGN section 2.
+Source: Raft (extended), Figure 3, State Machine Safety; docs/internals/replication.md.
 """
 
 from collections.abc import Sequence

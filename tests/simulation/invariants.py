@@ -4,7 +4,7 @@
 applied. Each check is cheap because it covers only what has just changed, which is enough by
 induction.
 
-Source: Raft (extended), Figure 3, and DESIGN sections 2 to 4.
+Source: Raft (extended), Figure 3; docs/internals/replication.md and storage.md.
 """
 
 from bisect import bisect_left

@@ -1,6 +1,7 @@
 """No acknowledged write is lost, at whichever operation the process or the power fails.
 
-Source: DESIGN section 4; each test runs `helpers.script` once for each possible point of failure.
+Each test runs `helpers.script` once for each possible point of failure.
+Source: docs/internals/storage.md.
 """
 
 import errno

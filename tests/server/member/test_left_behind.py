@@ -91,6 +91,13 @@ class Watched:
         return first
 
 
+# The numbers are the ticks at which a state begins or a gate closes. An election timeout has 4
+# ticks, and each wait must be exceeded, so it ends at the next tick.
+#   Without a leader, the member asks its peers at tick 5, and has their response at tick 6. It ends
+#   the watches after one more election timeout, at tick 10. Without evidence of a leader, it
+#   reports a lost quorum after three election timeouts, at tick 13.
+#   A stall counts after the request timeout of 8 ticks, and a full disk at once. In both cases, the
+#   peers' response comes one tick later, and the watches end 4 ticks after that.
 @pytest.mark.parametrize(
     ("troubles", "peers", "expected"),
     [
