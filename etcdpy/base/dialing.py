@@ -16,7 +16,8 @@ _P = TypeVar("_P", bound=asyncio.BaseProtocol)
 async def wait_for_lookup(lookup: Lookup) -> list[str]:
     """Return the result of a lookup. Raises: socket.gaierror."""
     if not lookup.is_done:
-        loop, done = running_loop(), asyncio.Event()
+        loop = running_loop()
+        done = asyncio.Event()
 
         def wake() -> None:
             with suppress(RuntimeError):  # the loop has been closed

@@ -59,7 +59,8 @@ class _Share(Generic[_T]):
 
     def choose(self) -> "_Share[_T]":
         """Return the part whose turn it is. One of them must have an item."""
-        new, served = self._new, self._served
+        new = self._new
+        served = self._served
         while True:
             if not (new and served):
                 self._lead = 0.0
@@ -78,7 +79,8 @@ class _Share(Generic[_T]):
                     heapreplace(served, (part.used, self._turn_count, part))
                     continue
                 if part.count:
-                    self._floor, self._is_new_chosen = used, False
+                    self._floor = used
+                    self._is_new_chosen = False
                     return part
                 heappop(served)  # all others have used as much, so there is nothing to remember
             check_balance(not part.items, "a fair queue")
@@ -164,7 +166,8 @@ class FairQueue(Generic[_T]):
         of_client.count += change
         of_connection.count += change
         if not self._all.count:  # no reference to a closed connection must stay
-            self._all, self._last = _Share(None), ()
+            self._all = _Share(None)
+            self._last = ()
 
 
 def _count_of(share: _Share[_T]) -> int:

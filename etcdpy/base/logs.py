@@ -239,7 +239,8 @@ def set_package_levels(text: str) -> str:
     ours = logging.getLogger(_ROOT_LOGGER)
     rest = chosen.pop("*", ours.level)
     for handler in _handlers():
-        handler.levels, handler.default_level = chosen, rest
+        handler.levels = chosen
+        handler.default_level = rest
     ours.setLevel(min([rest, *chosen.values()]))
     return ""
 

@@ -98,7 +98,8 @@ _RUNNING: Final[dict[object, Lookup]] = {}
 
 def start_query(query: Callable[[str], list[str]], argument: str) -> Lookup:
     """Run a blocking query in a thread, or join the same query if it is in progress."""
-    key, lookup = (os.getpid(), query, argument), Lookup()
+    key = (os.getpid(), query, argument)
+    lookup = Lookup()
     run = partial(lookup.run, partial(query, argument), key)
     if (running := _RUNNING.setdefault(key, lookup)) is not lookup:
         return running

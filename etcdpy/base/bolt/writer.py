@@ -56,7 +56,8 @@ def measure(
 
     A bucket that is in `sizes` is not read.
     """
-    writer, known = _Writer(), sizes or {}
+    writer = _Writer()
+    known = sizes or {}
     for name in sorted(buckets):
         found = known[name] if name in known else _sizes_of(buckets[name]())
         for _ in writer.measure_bucket(name, found):
@@ -126,7 +127,8 @@ class _Writer:
                 need = ITEM_BYTES + len(item[0]) + len(item[1])
                 if not _fits_leaf(len(items), size + need):
                     yield self._leaf(items, size, flags)
-                    items, size = [], empty_size
+                    items = []
+                    size = empty_size
                 items.append(item)
                 size += need
             yield b""
@@ -142,7 +144,8 @@ class _Writer:
                 need = ITEM_BYTES + key_size + value_size
                 if not _fits_leaf(count, size + need):
                     self._allocate(bytes(first_key_size), size)
-                    count, size = 0, empty_size
+                    count = 0
+                    size = empty_size
                 if not count:
                     first_key_size = key_size
                 count += 1
@@ -155,13 +158,15 @@ class _Writer:
         """Yield the levels above a bucket's leaves, and record its root."""
         while len(self._level) > 1:
             children, self._level = self._level, []
-            begin, size = 0, PAGE.size
+            begin = 0
+            size = PAGE.size
             for at, child in enumerate(children):
                 need = ITEM_BYTES + len(child.key)
                 # etcd fails on deletion if a branch has only one child.
                 if size + need > PAGE_BYTES and begin + 1 < at < len(children) - 1:
                     yield self._branch(children[begin:at], size)
-                    begin, size = at, PAGE.size
+                    begin = at
+                    size = PAGE.size
                 size += need
             yield self._branch(children[begin:], size)
         self.root = self._level.pop().page

@@ -49,7 +49,8 @@ def _parse_ns(text: str, units_ns: dict[str, int]) -> int:
         whole, rest = _take_digits(rest)
         fraction, rest = _take_digits(rest[1:]) if rest.startswith(".") else ("", rest)
         end = next((at for at, char in enumerate(rest) if char in f".{_DIGITS}"), len(rest))
-        unit, rest = rest[:end], rest[end:]
+        unit = rest[:end]
+        rest = rest[end:]
         if not (whole or fraction) or len(whole.lstrip("0")) > _DIGITS_MAX:
             raise invalid
         if not unit:

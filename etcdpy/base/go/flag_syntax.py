@@ -71,7 +71,8 @@ class PflagParser:
 
     def parse(self, words: Sequence[str], store: Store) -> list[str]:
         """Return the positional arguments. Raises: FlagError at the first invalid flag."""
-        arguments, rest = list[str](), deque(words)
+        arguments = list[str]()
+        rest = deque(words)
         while rest and (word := rest.popleft()) != "--":
             if word.startswith("--"):
                 self.set(*self._parse_long(word, rest), store)
@@ -137,7 +138,8 @@ class PflagParser:
     def _parse_shorthands(self, word: str, rest: deque[str]) -> Iterator[tuple[str, str]]:
         """Yield the names and values in `-x`, `-xvalue`, `-x=value` or a group of booleans."""
         for position, letter in enumerate(word[1:], 1):
-            where, attached = f"'{letter}' in -{word[position:]}", word[position + 1 :]
+            where = f"'{letter}' in -{word[position:]}"
+            attached = word[position + 1 :]
             name = self._shorthands.get(letter)
             if name is None:
                 raise UnknownFlagError(f"unknown shorthand flag: {where}", letter, word)

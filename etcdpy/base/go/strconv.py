@@ -63,7 +63,8 @@ def _parse_digits(text: str, base: int) -> int | None:
         if "" in digits.split("_"):  # `_` is allowed only between digits or after a prefix
             return None
         if digits[:2] in _BASES:
-            base, digits = _BASES[digits[:2]], digits[2:]
+            base = _BASES[digits[:2]]
+            digits = digits[2:]
         else:
             base = 8 if digits.startswith("0") else 10
         digits = digits.replace("_", "")

@@ -149,7 +149,8 @@ def _split_body(text: str) -> tuple[Url, str]:
     scheme, rest = (found[1].lower(), found[2]) if found else ("", text)
     rest, has_query, query_text = rest.partition("?")
     query = query_text if has_query else None
-    userinfo, host = None, ""
+    userinfo = None
+    host = ""
     if not rest.startswith("/"):
         if not scheme and ":" in rest.partition("/")[0]:
             raise ValueError("first path segment in URL cannot contain colon")

@@ -37,7 +37,8 @@ _OPEN_MAX = 10_240
 
 #: The thread pool for blocking work has one thread per CPU plus EXTRA_THREADS, up to THREADS_MAX.
 #: These are Python's defaults.
-EXTRA_THREADS, THREADS_MAX = 4, 32
+EXTRA_THREADS = 4
+THREADS_MAX = 32
 
 _T = TypeVar("_T")
 _SIGNAL_NAMES = {signal.SIGTERM: "terminated", signal.SIGINT: "interrupt"}

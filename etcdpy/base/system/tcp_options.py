@@ -18,7 +18,8 @@ with suppress(ImportError):  # the async client also runs on Windows, and needs 
 #: The idle time before the first probe, and the interval between probes, as in Go.
 KEEPALIVE_S = 30
 #: The same for an outgoing connection, and how many probes may be lost, which is macOS's default.
-_SERVER_PROBE_S, _SERVER_PROBES_MAX = 5, 8
+_SERVER_PROBE_S = 5
+_SERVER_PROBES_MAX = 8
 #: A client that has closed its side of the connection, as `nc -N` does, may still be reading. If
 #: the server has not begun its request after this time, the client is taken to have left.
 HALF_CLOSE_WAIT_S = 5
@@ -38,7 +39,9 @@ _KEEPALIVE_OPTIONS = _find_keepalive_options()
 _NOTSENT_LOWAT: int = getattr(socket, "TCP_NOTSENT_LOWAT", 25 if sys.platform == "linux" else 0)
 _MACOS_SO_NWRITE = 0x1024
 _LINUX_TCP_KEEPCNT = 6
-_LINUX_TCP_INFO, _LINUX_CLOSE, _LINUX_CLOSE_WAIT = 11, 7, 8
+_LINUX_TCP_INFO = 11
+_LINUX_CLOSE = 7
+_LINUX_CLOSE_WAIT = 8
 #: `tcpi_state` and `tcpi_last_data_recv` of Linux's `struct tcp_info`.
 _STATE_AND_SILENCE_MS = struct.Struct("B51xI")
 

@@ -50,7 +50,8 @@ _WATCHDOG: Final = _Watchdog()
 
 def start_watchdog() -> None:
     """Notify the watchdog from now on, if systemd has enabled it for this process."""
-    limit_us, own = os.environ.get("WATCHDOG_USEC", ""), str(os.getpid())
+    limit_us = os.environ.get("WATCHDOG_USEC", "")
+    own = str(os.getpid())
     if not (limit_us.isdecimal() and int(limit_us)) or os.environ.get("WATCHDOG_PID", own) != own:
         return
     _WATCHDOG.interval_s = int(limit_us) / 1e6 * _INTERVAL_SHARE
@@ -66,7 +67,8 @@ def watching_loop() -> Iterator[None]:
     if not _WATCHDOG.interval_s:
         yield
         return
-    loop, key = running_loop(), object()
+    loop = running_loop()
+    key = object()
     timer: asyncio.TimerHandle
 
     def turn() -> None:

@@ -119,7 +119,8 @@ def _float(value: float) -> str:
         return repr(value).removesuffix(".0").replace("e-0", "e-")
     # Python uses an exponent below 1e-4 and from 1e16 on, but Go does not here, so expand it.
     # Floats from 1e16 on have no fractional part.
-    digits, power = mantissa.replace(".", ""), int(exponent)
+    digits = mantissa.replace(".", "")
+    power = int(exponent)
     plain = digits.ljust(power + 1, "0") if power > 0 else "0." + "0" * (-power - 1) + digits
     return "-" + plain if value < 0 else plain
 
