@@ -3,7 +3,10 @@
 import os
 from typing import TextIO
 
-_BOLD, YELLOW, RED, _RESET = "\x1b[1m", "\x1b[33m", "\x1b[31m", "\x1b[0m"
+_BOLD = "\x1b[1m"
+YELLOW = "\x1b[33m"
+RED = "\x1b[31m"
+_RESET = "\x1b[0m"
 
 
 def emphasize(text: str, stream: TextIO, style: str = _BOLD) -> str:

@@ -86,7 +86,8 @@ def _parse(command: Command, words: list[str], load: LoadConfig) -> Invocation:
     name = command.name.split()
     if words[: len(name)] != name:
         raise UsageError(f"expected: etcdpy {command.name} {command.argument_name}")
-    options, parser = Options(command.flags), parser_of(command.flags)
+    options = Options(command.flags)
+    parser = parser_of(command.flags)
     rest = words[len(name) :]
     line = CommandLine()
     try:

@@ -100,7 +100,8 @@ def main() -> int:
 
 def run(words: Sequence[str]) -> int:
     """Run a command line. Raises: CtlError."""
-    command, left = ROOT, list(words)
+    command = ROOT
+    left = list(words)
     if left[:1] == ["help"]:
         left = [*left[1:], "--help"]
     while not command.handler and (typed := strip_flags(left, _flags_of(command))):

@@ -76,7 +76,8 @@ class Invocation:
         for name in ("cert", "key", "cacert"):
             if options.given.get(name) == "" and name in self._explicit_flags:
                 raise ArgumentsError(f"empty string is passed to --{name} option")
-        user, password = options.text("user"), options.text("password")
+        user = options.text("user")
+        password = options.text("password")
         return SecurityConfig.of(
             cert=options.text("cert"),
             key=options.text("key"),
@@ -104,7 +105,8 @@ class Invocation:
     def channel_options(self) -> ChannelOptions:
         """The timeouts and message size limits of connections. Raises: CtlError."""
         number = self.options.number
-        sent, received = number("max-request-bytes"), number("max-recv-bytes")
+        sent = number("max-request-bytes")
+        received = number("max-recv-bytes")
         if 0 < received < sent:
             text = f"gRPC message recv limit ({received} bytes) must be greater than send limit"
             raise CtlError(f"{text} ({sent} bytes)", NO_CONNECTION)

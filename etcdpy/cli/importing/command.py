@@ -61,7 +61,8 @@ def _import_cluster(invocation: Invocation) -> int:
 
 
 def _import_files(invocation: Invocation) -> int:
-    values, path = invocation.values, Path(invocation.argument)
+    values = invocation.values
+    path = Path(invocation.argument)
     wal_path = Path(values["source-wal-dir"]) if values["source-wal-dir"] else None
     if wal_path is not None and path.is_file():
         raise UsageError("--source-wal-dir needs a data directory as SOURCE")

@@ -49,7 +49,8 @@ def copy(source: Source, member: NewMember) -> Imported:
 
 def _write(source: Source, member: NewMember) -> tuple[list[Change], dict[str, object]]:
     """Write the new directory. Return the changes that came from the log, and a summary."""
-    database, index = source.database, len(member.cluster.initial_members)
+    database = source.database
+    index = len(member.cluster.initial_members)
     with _passing_over(database, "copying"):
         store, bumped = SnapshotFileReader(database, index).read(
             member.new_engine, member.write_versions

@@ -87,7 +87,8 @@ class EtcdDirectory:
 
     def _check_log(self, database: Database) -> None:
         """Raise SourceError unless the log continues the database."""
-        log, index = self.log, database.consistent_index
+        log = self.log
+        index = database.consistent_index
         known = {
             key for name in (b"members", b"members_removed") for key, _ in database.items(name)
         }
@@ -125,7 +126,8 @@ class EtcdDirectory:
 
     def _load_v2_snapshot(self) -> tuple[Tree, int]:
         """Return the newest readable v2 store that the log continues, and its index."""
-        log, problems = self.log, []
+        log = self.log
+        problems = []
         for snapshot in log.snapshots:
             if snapshot.index + 1 < log.first_index:
                 break

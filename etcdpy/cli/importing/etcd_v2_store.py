@@ -68,10 +68,14 @@ class _Scanner:
         root = _NODE.match(data, len(_START))
         if not data.startswith(_START) or root is None or root["name"] or root["file"]:
             raise ValueError("expected the root directory")
-        self.offset, depth, is_first = root.end(), 1, True
+        self.offset = root.end()
+        depth = 1
+        is_first = True
         while depth:
             if data.startswith(b"}}", self.offset):
-                self.offset, depth, is_first = self.offset + 2, depth - 1, False
+                self.offset = self.offset + 2
+                depth = depth - 1
+                is_first = False
                 continue
             has_separator = is_first or data.startswith(b",", self.offset)
             found = _NODE.match(data, self.offset + (not is_first)) if has_separator else None
@@ -106,7 +110,8 @@ def load_v2_store(data: bytes) -> Tree:
 
     Raises: ValueError, which gives the offset in `data`.
     """
-    scanner, restorer = _Scanner(data), ClusterRestorer()
+    scanner = _Scanner(data)
+    restorer = ClusterRestorer()
     try:
         superseded = _find_superseded(scanner) if b"\\ufffd" in data else set()
         node_count = 0

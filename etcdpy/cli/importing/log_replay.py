@@ -21,7 +21,8 @@ def replay_log(
     Leases and users record `new_index`, an index of the new cluster's log.
     Raises: SourceError; OSError; FatalError if the disk fails.
     """
-    store, changes = replayer.store, list[Change]()
+    store = replayer.store
+    changes = list[Change]()
     progress = Progress("applying the log", log.last.index - after, "entries")
     for entry in log.entries_after(after):
         progress.advance()

@@ -31,12 +31,14 @@ def find_open_v2_problem(source: Source, config: Config | None) -> str:
     is_decided = config is not None and "enable_v2" in config.model_fields_set
     if source.log is None or source.version < V3_4 or is_decided:
         return ""
-    keys, enabled = source.tree.find_node(KEYS_ROOT), source.tree.find_node(ENABLED_KEY)
+    keys = source.tree.find_node(KEYS_ROOT)
+    enabled = source.tree.find_node(ENABLED_KEY)
     if keys is None or not keys.children:
         return ""
     if enabled is not None and enabled.value == b"true":
         # --root-password-file leaves an API alone that has authentication already.
-        is_open, remedy = _guest_may_read(source.tree), ""
+        is_open = _guest_may_read(source.tree)
+        remedy = ""
     else:
         is_open = not (config and config.root_password_file)
         remedy = ", or --root-password-file FILE to serve them only to root"

@@ -87,7 +87,8 @@ def _passes_alarms(store: Store, request: V3Request) -> bool:
 
 def _passes_early_checks(store: Store, command: Command) -> bool:
     """Check a transaction as before 3.5.28 and 3.6.9: without nesting, `prev_kv` and leases."""
-    request, checked = command.request, TxnRequest()
+    request = command.request
+    checked = TxnRequest()
     if not isinstance(request, TxnRequest):
         return False
     checked.compare = request.compare

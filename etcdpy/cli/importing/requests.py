@@ -155,7 +155,8 @@ def _store_requests(kind: int, message: bytes) -> list[tuple[int, V3Request, byt
         return [(commands.LEASE_CHECKPOINT, one, None) for one in _read_checkpoints(message)]
     if kind == _ALARM:
         fields = read_fields(message)
-        action, member = _number_in(fields, 1), _number_in(fields, 2) % 2**64
+        action = _number_in(fields, 1)
+        member = _number_in(fields, 2) % 2**64
         alarm = AlarmRequest(member, _number_in(fields, 3), is_on=action == _ALARM_ACTIVATE)
         is_change = action in (_ALARM_ACTIVATE, _ALARM_DEACTIVATE)
         return [(commands.ALARM, alarm, None)] if is_change else []
@@ -165,7 +166,8 @@ def _store_requests(kind: int, message: bytes) -> list[tuple[int, V3Request, byt
 
 
 def _read_checkpoints(message: bytes) -> list[LeaseCheckpoint]:
-    reader, checkpoints = Reader(message, "LeaseCheckpointRequest"), []
+    reader = Reader(message, "LeaseCheckpointRequest")
+    checkpoints = []
     while reader.next():
         fields = read_fields(reader.bytes("Checkpoints"))
         checkpoints.append(LeaseCheckpoint(_number_in(fields, 1), 0, 0, _number_in(fields, 2)))

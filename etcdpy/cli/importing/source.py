@@ -135,7 +135,8 @@ def report_contents(store: Store, tree: Tree) -> None:
 
 def _describe_v2(tree: Tree) -> str:
     """Return the numbers of keys and users in a v2 store, and whether it requires a login."""
-    users, enabled = tree.find_node(USERS), tree.find_node(ENABLED_KEY)
+    users = tree.find_node(USERS)
+    enabled = tree.find_node(ENABLED_KEY)
     user_count = 0 if users is None else len(users.children or ())
     is_enabled = enabled is not None and enabled.value == b"true"
     return (

@@ -106,7 +106,8 @@ class EtcdLog:
         for number, path in enumerate(self.paths[first:], first):
             reader = SegmentReader(path, crc, is_last=path == self.paths[-1], offset=offset)
             self._scan(number, path, reader)
-            offset, crc = 0, reader.crc
+            offset = 0
+            crc = reader.crc
             progress.advance(path.stat().st_size)
         self._finish(reader)
 
@@ -155,7 +156,8 @@ class EtcdLog:
 
     def _note(self, record: Record) -> None:
         fields = read_fields(record.data)
-        first, second = fields.get(1, 0) % 2**64, fields.get(2, 0) % 2**64
+        first = fields.get(1, 0) % 2**64
+        second = fields.get(2, 0) % 2**64
         if record.type == RecordType.HARD_STATE:
             if not first or 4 in fields:  # the checksum does not cover a record's type
                 raise ValueError("the record is not a hard state")
@@ -167,7 +169,8 @@ class EtcdLog:
         elif self.member_id and (self.member_id, self.cluster_id) != (first, second):
             raise ValueError("the segment belongs to another member")
         else:
-            self.member_id, self.cluster_id = first, second
+            self.member_id = first
+            self.cluster_id = second
 
     def _append(self, entry: LogEntry, number: int) -> None:
         index, term, kind, data, _, offset = entry
@@ -237,7 +240,9 @@ def list_segments(directory: Path) -> list[Path]:
 def _decode_entry(path: Path, record: Record) -> LogEntry:
     """Raises: ValueError."""
     fields = read_fields(record.data)
-    kind, term, index = fields.get(1, 0), fields.get(2, 0), fields.get(3, 0)
+    kind = fields.get(1, 0)
+    term = fields.get(2, 0)
+    index = fields.get(3, 0)
     data = fields.get(4, b"")
     if type(index) is not int or type(term) is not int or type(data) is not bytes or index < 1:
         raise ValueError("the record is not an entry")

@@ -97,7 +97,9 @@ class SegmentReader:
             fields = read_fields(frame)
         except MalformedError:
             return None
-        kind, crc, data = fields.get(1), fields.get(2, 0), fields.get(3, b"")
+        kind = fields.get(1)
+        crc = fields.get(2, 0)
+        data = fields.get(3, b"")
         if type(kind) is not int or type(crc) is not int or type(data) is not bytes:
             return None
         if kind == RecordType.CRC:
@@ -169,7 +171,8 @@ def find_start(path: Path, is_early: Callable[[Record], bool]) -> tuple[int, int
 
 def _list_frames(path: Path) -> "array[int]":
     """Return the offsets of the frames, up to the first length that cannot be right."""
-    offsets, offset = array("Q"), 0
+    offsets = array("Q")
+    offset = 0
     with path.open("rb", buffering=_READ_BYTES) as file:
         file_bytes = os.fstat(file.fileno()).st_size
         while True:

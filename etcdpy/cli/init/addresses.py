@@ -9,7 +9,9 @@ from etcdpy.base.errors import ConfigError
 from etcdpy.base.go.addresses import is_ip, join_host_port
 from etcdpy.base.go.gotext import go_value
 
-CLIENT_PORT, PEER_PORT, METRICS_PORT = "2379", "2380", "2381"
+CLIENT_PORT = "2379"
+PEER_PORT = "2380"
+METRICS_PORT = "2381"
 
 #: A last label that begins with a digit is a mistyped IPv4 address.
 _HOST_NAME: Final = re.compile(

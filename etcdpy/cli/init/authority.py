@@ -38,7 +38,8 @@ class Authority:
 
     def __init__(self, folder: Path, *, is_renewal: bool, days: int = 0) -> None:
         """A certificate lasts `days`, or else as long as the CA. Raises: ConfigError, OSError."""
-        key, path = _read_key(folder / "ca-key.pem"), folder / "ca.pem"
+        key = _read_key(folder / "ca-key.pem")
+        path = folder / "ca.pem"
         # While a CA is being rotated, the file has the old one too.
         own = [one for one in read_certificates(path) if one.public_key() == key.public_key()]
         if not own:

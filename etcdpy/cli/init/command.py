@@ -34,7 +34,8 @@ _DAYS_MAX: Final = 36_500
 
 
 def _run(invocation: Invocation) -> int:
-    folder, values = Path(invocation.argument), invocation.values
+    folder = Path(invocation.argument)
+    values = invocation.values
     added = parse_addresses(invocation.more_arguments)
     _check_names(folder, added, values["client"])
     with explaining_os_errors():
@@ -214,7 +215,8 @@ def _list_steps(
         ]
     if not is_new:
         return ["\n".join(lines)]
-    url, curl = url_of(plan.machines[0], CLIENT_PORT), f"curl -K {place}/root.curl"
+    url = url_of(plan.machines[0], CLIENT_PORT)
+    curl = f"curl -K {place}/root.curl"
     trial = [
         "Then wait until the cluster is ready, and use it with curl or etcdctl:",
         f"  {curl} -fsS --retry 60 --retry-delay 1 --retry-all-errors {quote(f'{url}/readyz')}",

@@ -41,7 +41,8 @@ def would_change(folder: Path) -> bool:
 
 def install(folder: Path) -> list[str]:
     """Install the check, print warnings, and return a line for each change. Raises: OSError."""
-    text, path = _read(folder / NAME), f"{os.environ.get('PATH', os.defpath)}:/usr/sbin"
+    text = _read(folder / NAME)
+    path = f"{os.environ.get('PATH', os.defpath)}:/usr/sbin"
     for names in (("cron", "crond"), ("sendmail",)):
         if text and not any(shutil.which(name, path=path) for name in names):
             print(f"Warning: this machine has no {names[0]}. Install it, or you get no mail.")

@@ -14,7 +14,8 @@ from etcdpy.base.go.os_errors import reason_of
 from etcdpy.cli.init import variables
 from etcdpy.store.disk.files import OsFiles
 
-PUBLIC, PRIVATE = 0o644, 0o600
+PUBLIC = 0o644
+PRIVATE = 0o600
 #: A folder with the last generated version of each file that an operator may edit.
 GENERATED: Final = ".generated"
 #: A folder with the replaced credentials. It is hidden, since scripts take `prod/*/` for machines.
@@ -94,12 +95,14 @@ def preview_file(path: Path, text: str, history: Path) -> tuple[str, list[str]]:
     current = read_text(path) if path.exists() else text
     last = read_generated(last_path) if last_path.exists() else text
     if current in (last, text):
-        result, kept = text, []
+        result = text
+        kept = []
     elif path.suffix == ".env":
         result, names = variables.merge(last, current, text)
         kept = [f"{path} keeps its own {', '.join(names)}."] if names else []
     else:
-        result, kept = current, [f"{path} keeps its own content."]
+        result = current
+        kept = [f"{path} keeps its own content."]
     return result, kept
 
 

@@ -19,7 +19,8 @@ from etcdpy.server.settings.sources import UsageError
 
 
 def _run(invocation: Invocation) -> int:
-    folder, flags = Path(invocation.argument), invocation.values
+    folder = Path(invocation.argument)
+    flags = invocation.values
     for name in ("build", "allow-downtime", "dry-run"):
         if flags[name] and not flags["restart"]:
             raise UsageError(f"--{name} needs --restart")

@@ -194,7 +194,8 @@ def _check_certificate(folder: Path) -> None:
             f"{path} expired on {certificate.not_valid_after_utc:%Y-%m-%d}; run etcdpy init with"
             " --renew, and copy the machine's folder again"
         )
-    old, old_ca = CREDENTIALS["member.pem"], CREDENTIALS["ca.pem"]
+    old = CREDENTIALS["member.pem"]
+    old_ca = CREDENTIALS["ca.pem"]
     if not (_is_intact("member.pem") and _is_intact("ca.pem") and _is_trusted(old, old_ca)):
         return
     if not _is_trusted(path, folder / "ca.pem"):
@@ -267,7 +268,8 @@ def _locate_member(settings: Mapping[str, str]) -> http1.Server:
     if url.scheme == "https":
         # The member's own certificate identifies it, whichever CA has issued that.
         context = ssl.create_default_context(cafile=settings.get("ETCD_CERT_FILE"))
-        context.check_hostname, context.verify_flags = False, ssl.VERIFY_X509_PARTIAL_CHAIN
+        context.check_hostname = False
+        context.verify_flags = ssl.VERIFY_X509_PARTIAL_CHAIN
         if CREDENTIALS["root.pem"].exists():
             context.load_cert_chain(CREDENTIALS["root.pem"], CREDENTIALS["root-key.pem"])
     return http1.Server(host, url.port or int(CLIENT_PORT), context, url.netloc, "")

@@ -57,7 +57,9 @@ class Installation:
     """Creating it changes nothing. It and its methods raise ConfigError, FatalError and OSError."""
 
     def __init__(self, folder: Path, flags: Mapping[str, Any], stack: ExitStack) -> None:
-        self.folder, self.settings, self._data = folder, read_settings(folder), flags["data"]
+        self.folder = folder
+        self.settings = read_settings(folder)
+        self._data = flags["data"]
         install_checks.check(folder, self.settings, has_data=self._data is not None)
         self._data_lock = stack.enter_context(ExitStack())
         if self._data is not None:
@@ -70,7 +72,8 @@ class Installation:
             not self._is_first and state["UnitFileState"] == "disabled"
         )
         self.must_start = self._is_first and not self._is_held
-        texts, (old_unit, new_unit) = _preview(folder, SETTINGS), _preview(folder, UNIT)
+        texts = _preview(folder, SETTINGS)
+        (old_unit, new_unit) = _preview(folder, UNIT)
         self.old, self.new = map(variables.parse, texts)
         self._has_new_unit = old_unit != new_unit
         self._backup = BackupDirectory(self.old, self.new, new_unit)
@@ -112,7 +115,9 @@ class Installation:
 
     def write(self, *, has_other_work: bool = False) -> bool:
         """Write the files and register the service. Return whether there was anything to report."""
-        folder, state, user = self.folder, self.state, _find_or_add_user()
+        folder = self.folder
+        state = self.state
+        user = _find_or_add_user()
         _warn_of_unreadable(install_checks.list_other_files(folder, self.new).values(), user)
         self._backup.prepare(user)
         if self._data is not None:
@@ -225,7 +230,8 @@ def _install_credentials(folder: Path, user: pwd.struct_passwd) -> Iterator[str]
     for name, path in CREDENTIALS.items():
         if not (folder / name).exists():
             continue
-        new, old = (folder / name).read_bytes(), path.read_bytes() if path.exists() else None
+        new = (folder / name).read_bytes()
+        old = path.read_bytes() if path.exists() else None
         if old is None:
             yield f"Wrote {path}."
         elif old != new:

@@ -56,7 +56,8 @@ class Permission:
         self, settings: Mapping[str, str], login: Mapping[str, str], password_file: Path
     ) -> None:
         self._password_file = password_file
-        self._name, self._login = settings.get("ETCD_NAME", ""), login
+        self._name = settings.get("ETCD_NAME", "")
+        self._login = login
         self.own_url = settings.get("ETCD_ADVERTISE_CLIENT_URLS", "").split(",")[0]
         hosts = (urlsplit(url).hostname for url in settings.get("ETCD_JOIN", "").split(","))
         others = [url_of(host, CLIENT_PORT) for host in hosts if host]
@@ -71,7 +72,8 @@ class Permission:
 
     def acquire(self, *, is_dry_run: bool) -> None:
         """Wait until the member may stop. Raises: FatalError."""
-        began_s, shown = time.monotonic(), ""
+        began_s = time.monotonic()
+        shown = ""
         while obstacle := self._attempt(is_dry_run=is_dry_run):
             self.release()
             limit_s = QUEUE_S if obstacle == _TAKEN else PATIENCE_S

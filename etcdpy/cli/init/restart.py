@@ -27,7 +27,8 @@ _REMEDY: Final = (
 
 def converge(change: Installation, flags: Mapping[str, Any]) -> str:
     """Make the machine match, and return the last line. Raises: ConfigError, FatalError."""
-    state, build = change.state, builds.choose(flags["build"])
+    state = change.state
+    build = builds.choose(flags["build"])
     is_outdated = (
         change.needs_restart
         or running.is_outdated(state, change.old)
@@ -40,7 +41,8 @@ def converge(change: Installation, flags: Mapping[str, Any]) -> str:
         is_outdated=is_outdated or not running.runs(state, build),
         allows_downtime=flags["allow-downtime"],
     )
-    action, is_switch = decide(facts), builds.find_linked() != build
+    action = decide(facts)
+    is_switch = builds.find_linked() != build
     paths = [*change.list_changes(), *[builds.LINK] * is_switch]
     environment = running.read_environment(state)
     known = change.loaded | environment

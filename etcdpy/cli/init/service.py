@@ -96,7 +96,8 @@ def restart(state: dict[str, str]) -> None:
 
 def read_last_message(state: dict[str, str]) -> str:
     """Return why the process has exited, or where to look."""
-    match, text = f"_SYSTEMD_INVOCATION_ID={state['InvocationID']}", ""
+    match = f"_SYSTEMD_INVOCATION_ID={state['InvocationID']}"
+    text = ""
     with suppress(FatalError, OSError):
         text = call("journalctl", "--quiet", "--lines=1", "--output=cat", match).strip()
     return text or "see journalctl -u etcdpy"

@@ -92,7 +92,8 @@ def prepare(folder: Path, plan: Plan, old: Plan, flags: Mapping[str, str]) -> Sh
             "\n  ".join([f"All machines have these edits, so {path} has them now:", *lines])
         )
     text = _apply_flags(text, flags)
-    shared, results = variables.parse_as_written(text), {}
+    shared = variables.parse_as_written(text)
+    results = {}
     for address in dict.fromkeys([*plan.machines, *machines]):
         result = templates.render_settings(plan, address, shared)
         if address in machines:

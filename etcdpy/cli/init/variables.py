@@ -118,7 +118,8 @@ def _unquote(value: str) -> str:
 
 def compare(one: str, other: str) -> list[str]:
     """Return the names of the variables that differ between two files."""
-    first, second = parse(one), parse(other)
+    first = parse(one)
+    second = parse(other)
     return [name for name in first | second if first.get(name, "") != second.get(name, "")]
 
 
@@ -127,7 +128,9 @@ def merge(last: str, current: str, new: str) -> tuple[str, list[str]]:
 
     Also return the names of the variables that keep another value than in `new`.
     """
-    last_values, values, new_values = parse(last), parse(current), parse(new)
+    last_values = parse(last)
+    values = parse(current)
+    new_values = parse(new)
     changed = [
         name
         for name in last_values | new_values

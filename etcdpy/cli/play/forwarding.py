@@ -90,7 +90,8 @@ class Forwarder:
         }
         if token := authorization_of(exchange):
             headers["Authorization"] = token
-        path, query = quote(exchange.path), quote(exchange.query, safe="%&+;=")
+        path = quote(exchange.path)
+        query = quote(exchange.query, safe="%&+;=")
         async with self._session.request(
             head.method,
             URL(f"{member.server.client_url}/ui/api{path}?{query}", encoded=True),

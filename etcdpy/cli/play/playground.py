@@ -159,7 +159,8 @@ class Playground:
         }
 
     def _render_member(self, member: Observed, columns: list[int]) -> dict[str, Any]:
-        view, names = member.view, self._names
+        view = member.view
+        names = self._names
         is_learner = member.is_repairing and view.member_id != 0
         # This page needs no login, so it must not reveal keys that the API would protect.
         shows_keys = not any(one.view.has_auth for one in self.members.values())
@@ -182,7 +183,8 @@ class Playground:
 
     def _describe_repair(self, member: Observed) -> str:
         """Return what a member without a vote waits for, as its peers explain it."""
-        name, others = member.server.name, self.members.values()
+        name = member.server.name
+        others = self.members.values()
         views = [one.view for one in others if one.state is State.RUNNING]
         views.sort(key=lambda view: view.role is not Role.LEADER)
         if member.state is State.WAITING:
@@ -199,7 +201,8 @@ class Playground:
         await to_thread(run)
 
     async def _apply(self, action: str, member: Observed) -> None:
-        fault, name = _FAULTS[action], member.server.name
+        fault = _FAULTS[action]
+        name = member.server.name
         if member.state not in fault.allowed:
             raise ActionError(f"cannot {action} {name}, because it is {member.state}")
         others = [one for one in self.members.values() if one is not member and one.is_repairing]
@@ -214,7 +217,8 @@ class Playground:
             raise ActionError(f"cannot {action} {name}: {error}") from None
         if fault.loses_data:
             member.view, member.overwritten = View(is_voter=False), Overwritten()
-            member.is_repairing, member.is_behind = True, False
+            member.is_repairing = True
+            member.is_behind = False
         member.state = state_of(member.server, is_repairing=member.is_repairing)
         if action == "restart":  # it starts as a follower, which is not a step down
             member.view = member.view._replace(role=Role.FOLLOWER, leader_id=0, received={})
@@ -247,7 +251,8 @@ class Playground:
 
     def _update(self, member: Observed, view: View, commit: int) -> None:
         """Store a member's new view. `commit` is the highest commit index of any member."""
-        name, state = member.server.name, state_of(member.server, is_repairing=member.is_repairing)
+        name = member.server.name
+        state = state_of(member.server, is_repairing=member.is_repairing)
         if state is State.STOPPED and member.state is not State.STOPPED:
             self.timeline.add(Kind.FAULT, f"{name} has stopped: it was removed or has failed")
         if dropped := log_table.find_overwritten(member.view, view):
@@ -258,4 +263,5 @@ class Playground:
         elif member.is_behind and view.commit == commit:
             member.is_behind = False
             self.timeline.add(Kind.LOG, f"{name} caught up, to entry {commit}")
-        member.state, member.view = state, view
+        member.state = state
+        member.view = view

@@ -147,7 +147,8 @@ class PlayServer(Server):
 
     async def _write(self, fields: Mapping[str, Any], token: str) -> Response:
         member = self._get_member(fields)
-        key, value = _get(fields, "key", str), _get(fields, "value", str)
+        key = _get(fields, "key", str)
+        value = _get(fields, "value", str)
         result = await write_through(self._session, member, key, value, token)
         await self._playground.poll()  # an election that the write needed comes first
         kind = Kind.ACKNOWLEDGED if result.outcome is Outcome.ACKNOWLEDGED else Kind.REJECTED

@@ -82,7 +82,8 @@ async def read_views(servers: Sequence[Server]) -> dict[str, View]:
 
 def _view_of(member: Member) -> View:
     replica = member.replica
-    status, transport = replica.driver.status, replica.transport
+    status = replica.driver.status
+    transport = replica.transport
     return View(
         member_id=member.member_id,
         role=status.role,

@@ -27,7 +27,8 @@ _POLL_S: Final = 0.05
 
 
 def _run(invocation: Invocation) -> int:
-    path, values = invocation.argument, invocation.values
+    path = invocation.argument
+    values = invocation.values
     if not has_store(path):
         raise ConfigError(
             f"found no member's data in {path}: run this on a survivor, with its --data-dir, as"
@@ -73,7 +74,9 @@ def _prompt(lost: tuple[str, ...]) -> bool:
 
 def _exchange(request: RecoverRequest, timeout_s: float) -> Reply:
     """Send a request, print the reply and return it. Raises: FatalError if it has a problem."""
-    files, began_s, reminder_s = OsFiles(), time.monotonic(), _REMINDER_INTERVAL_S
+    files = OsFiles()
+    began_s = time.monotonic()
+    reminder_s = _REMINDER_INTERVAL_S
     with fatal_on_os_error("reach the member through", request.path):
         recover_files.send(files, request)
         while (reply := _take_reply(files, request)) is None:

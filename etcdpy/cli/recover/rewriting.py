@@ -69,7 +69,9 @@ def rewrite(data_dir: DataDir, unique_stores: Sequence[str], *, keeps_places: bo
         stores = [start.bindings.expected(one.id) for one in others]
         for entry in forced.entries:
             replayer.apply_entry(entry)
-        store, tree, level = replayer.store, replayer.tree, replayer.level.current
+        store = replayer.store
+        tree = replayer.tree
+        level = replayer.level.current
         if level < V3_ENGINE:
             raise ConfigError(
                 f"the cluster is at feature level {level}, and a recovery needs level {V3_ENGINE};"
@@ -119,7 +121,9 @@ def _keep_place(start: InitialState, member: Member) -> None:
 
 def _install(start: InitialState, replayer: Replayer, forced: HardState) -> None:
     """Durably replace the log by a snapshot of the replayer's state."""
-    data_dir, store, level = start.data_dir, replayer.store, replayer.level.current
+    data_dir = start.data_dir
+    store = replayer.store
+    level = replayer.level.current
     data_dir.upgrade_format(level)  # the member may not have applied the upgrade yet
     store.engine.queue.complete_batch()
     with fatal_on_os_error("write to", data_dir.versions.path):

@@ -106,7 +106,8 @@ def _lease_text(lease: int) -> str:
 
 
 def _row(entry: Changes, change: Change, span: str = "") -> str:
-    keys, notes = _decode(change.key), []
+    keys = _decode(change.key)
+    notes = []
     if change.last_key:
         keys = f"{change.key_count:,} keys, from {keys} to {_decode(change.last_key)}"
     elif change.key_count != 1:
@@ -161,7 +162,9 @@ def _route_through(timeline: str, span: Range, since_ms: int) -> Route:
 
 def _list(archive: Archive, route: Route, scope: Scope, path: bytes, printer: _Printer) -> None:
     """Report the changes along a route. Raises: BackupError, which names all damage."""
-    problems, grouper, rehearsal = list[str](), DeletionGrouper(printer.report), printer.rehearsal
+    problems = list[str]()
+    grouper = DeletionGrouper(printer.report)
+    rehearsal = printer.rehearsal
 
     def report(entry: Changes) -> None:
         rehearsal.add(entry)
@@ -190,7 +193,9 @@ def _list(archive: Archive, route: Route, scope: Scope, path: bytes, printer: _P
 
 
 def _run(invocation: Invocation) -> int:
-    values, url, prefix = invocation.values, invocation.argument, invocation.more_arguments[0]
+    values = invocation.values
+    url = invocation.argument
+    prefix = invocation.more_arguments[0]
     since_ms = 0
     if values["since"] is not None:
         _note(values["since"].note)

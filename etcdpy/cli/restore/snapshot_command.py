@@ -23,7 +23,9 @@ from etcdpy.store.disk.files import OsFiles
 log = logging.getLogger("etcdpy.snapshot")
 
 _COMMAND: Final = "snapshot"
-_SKIP, _BUMP, _MARK = "skip-hash-check", "bump-revision", "mark-compacted"
+_SKIP = "skip-hash-check"
+_BUMP = "bump-revision"
+_MARK = "mark-compacted"
 _IS_BOOLEAN: Final = {_SKIP: True, _BUMP: False, _MARK: True}
 
 #: The limit for `--bump-revision`: half of the revision range.
@@ -52,7 +54,8 @@ def split(arguments: Sequence[str]) -> tuple[Backup | None, Sequence[str]]:
     """
     if arguments[:1] != [_COMMAND]:
         return None, arguments
-    own, rest = dict.fromkeys(_IS_BOOLEAN, "0"), list[str]()
+    own = dict.fromkeys(_IS_BOOLEAN, "0")
+    rest = list[str]()
     try:
         rest.extend(PflagParser(_IS_BOOLEAN, {}).extract(arguments[2:], own.__setitem__))
     except FlagError:  # the last word lacks its value; `rest` has all the words before it
@@ -60,7 +63,8 @@ def split(arguments: Sequence[str]) -> tuple[Backup | None, Sequence[str]]:
     if arguments[1:2] != ["restore"] or not rest or rest[0].startswith("-"):
         raise UsageError("snapshot restore requires the path of a backup file")
     try:
-        is_skipped, is_marked = parse_bool(own[_SKIP]), parse_bool(own[_MARK])
+        is_skipped = parse_bool(own[_SKIP])
+        is_marked = parse_bool(own[_MARK])
         bump = parse_uint(own[_BUMP])
     except ValueError:
         raise UsageError(

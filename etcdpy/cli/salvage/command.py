@@ -52,7 +52,8 @@ and 2 if no file was written."""
 
 def _run(invocation: Invocation) -> int:
     report = Report(is_quiet=False)
-    directory, path = normpath(invocation.argument), abspath(invocation.more_arguments[0])
+    directory = normpath(invocation.argument)
+    path = abspath(invocation.more_arguments[0])
     wal_dir = invocation.values["wal-dir"]
     try:
         with report.capturing_logs(), ExitStack() as stack:
@@ -87,12 +88,16 @@ def _check_target(path: str, source: Source) -> None:
 
 
 def _salvage(source: Source, values: Values, path: str, *, assumes_no_auth: bool) -> int:
-    report, account, log = source.report, Account(source.report), Log(source)
+    report = source.report
+    account = Account(source.report)
+    log = Log(source)
     base = choose_base(source, log, values)
-    v3, v2 = V3Replay(source, log, values, base), V2Replay(source, log)
+    v3 = V3Replay(source, log, values, base)
+    v2 = V2Replay(source, log)
     v3.run()
     v2.run(v3.explained)
-    store, tree = v3.store, v2.tree
+    store = v3.store
+    tree = v2.tree
     keys = Keys(v3, values, account)
     complete_leases(v3, account)
     report_losses(v3, v2, account, has_v3_state=base.is_complete or bool(base.state_index))
@@ -154,7 +159,8 @@ def _protect(
         is_possible = doubt.may_be_on and not assumes_no_auth
         return is_possible or doubt.seems_on or (is_shared and doubt.was_on_at_commit)
 
-    password, locked = auth.new_password(), []
+    password = auth.new_password()
+    locked = []
     # Lost entries may also have restricted the guests of an API that is known to be on.
     is_v2_safe = auth.is_v2_closed(v2.tree) if v2.auth.may_be_on else auth.is_v2_on(v2.tree)
     if may_be_on(v2.auth) and not is_v2_safe:

@@ -99,7 +99,8 @@ class Log:
         self.is_end_lost = True
 
     def _read_run(self, run: _Run) -> Iterator[Entry]:
-        data, last = self._source.read(run.path, run.offset, run.end - run.offset), 0
+        data = self._source.read(run.path, run.offset, run.end - run.offset)
+        last = 0
         for frame in frames(data, run.salt, 0, run.offset):
             for entry in make_entries(record.decode_batch(data, frame)[1]):
                 last = entry.index
@@ -109,7 +110,8 @@ class Log:
             raise CannotCheckError(f"{run.path} changes between reads: copy it to a healthy disk")
 
     def _read_segment(self, path: str) -> None:
-        data, report = self._source.read(path), self._source.report
+        data = self._source.read(path)
+        report = self._source.report
         sequence = int(basename(path).partition("-")[0], 16)
         patches: list[Patch] = []
         decoded = decode_or_correct_header(data, path, patches)
@@ -125,7 +127,9 @@ class Log:
                 self._is_interrupted = True
                 return
             self._begin_segment(path, header)
-            salt, offset, sequence = header.salt, link.end, header.sequence
+            salt = header.salt
+            offset = link.end
+            sequence = header.sequence
         at: int | None = offset
         while salt and at is not None:
             for frame in frames(data, salt, at):
@@ -171,7 +175,8 @@ class Log:
             self._continue_at(first, entries[0][0])
             self.last_index, self._term = last, entries[-1][0]
             if run is not None and is_adjacent and run.end - run.offset < SPAN_BYTES:
-                run.end, run.last = frame.end, last
+                run.end = frame.end
+                run.last = last
             else:
                 self._runs.append(_Run(path, salt, frame.offset, frame.end, first, last))
         elif run is not None and is_adjacent:
@@ -193,7 +198,9 @@ class Log:
             self._runs.pop()
         if self._runs:
             self._runs[-1].last = min(self._runs[-1].last, index - 1)
-        self.last_index, self._term, self._is_interrupted = index - 1, term, False
+        self.last_index = index - 1
+        self._term = term
+        self._is_interrupted = False
 
     def _cut_gaps(self, index: int) -> None:
         """Forget the gaps from `index` on."""
@@ -202,7 +209,8 @@ class Log:
         ]
 
     def _check_end(self) -> None:
-        source, recorded = self._source, UNKNOWN_END
+        source = self._source
+        recorded = UNKNOWN_END
         for directory in source.log_paths:
             with suppress(FatalError):
                 found = read_durable_end(source.files, directory, source.store_id)

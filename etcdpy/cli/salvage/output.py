@@ -48,10 +48,8 @@ def write_snapshot(
     buckets[b"key"] = lambda: _key_items(versions(), store.revision)
     buckets[b"lease"] = lease_bucket(store)
     buckets[v2.name] = v2.items
-    measuring, progress = (
-        measure(buckets, {v2.name: v2.sizes()}),
-        report.progress("measuring", 0, "entries"),
-    )
+    measuring = measure(buckets, {v2.name: v2.sizes()})
+    progress = report.progress("measuring", 0, "entries")
     try:
         while True:
             next(measuring)
@@ -72,7 +70,8 @@ def write_snapshot(
 
 def write_new(path: str, pieces: Iterable[bytes]) -> None:
     """Durably write a file that only its owner can read, or none of it. Raises: FatalError."""
-    files, offset = OsFiles(), 0
+    files = OsFiles()
+    offset = 0
     with fatal_on_os_error("write to", path):
         with suppress(FileNotFoundError):
             files.unlink(path)
@@ -97,7 +96,8 @@ def publish(path: str) -> None:
 
 
 def _key_items(versions: Iterable[bytes], revision: int) -> ItemBatches:
-    last, sub_revision = FIRST_REVISION, 0
+    last = FIRST_REVISION
+    sub_revision = 0
     for version in versions:
         modified = mod_revision(version)
         last, sub_revision = modified, sub_revision + 1 if modified == last else 0

@@ -97,7 +97,8 @@ class _FileReader:
         for at, serial in enumerate(table.serials):
             if self._position == self._count:
                 return
-            offset, end = self._offset, self._offset + CHECKSUM_BYTES + table.sizes[at]
+            offset = self._offset
+            end = self._offset + CHECKSUM_BYTES + table.sizes[at]
             version = decode_record(self._data, offset, end, serial, checksum)
             record = Record(self._position, serial, table.sub_revisions[at], version or b"", offset)
             if not entries:
@@ -108,7 +109,9 @@ class _FileReader:
                 place = damage.Record(self._number, offset, end - offset, serial, table.is_crc32c)
                 record = _with_entry(record, place, entries[at], self._data[offset:end])
             yield record
-            self._position, self._offset, self._serial = self._position + 1, end, serial
+            self._position = self._position + 1
+            self._offset = end
+            self._serial = serial
 
     def _read_rest(self) -> Iterator[Record]:
         for record in _read_without_index(self._data, self._offset, self._serial):
@@ -168,7 +171,8 @@ def _read_without_index(data: bytes, offset: int, serial: int) -> Iterator[Recor
             ]
             if not confirmed:
                 break
-            serial, offset = confirmed[0], found.end
+            serial = confirmed[0]
+            offset = found.end
             version = data[found.offset + CHECKSUM_BYTES : offset]
             yield Record(UNKNOWN, serial, UNKNOWN, version, found.offset)
         match = _VERSION_START.search(data, offset + CHECKSUM_BYTES + 1)
@@ -200,5 +204,6 @@ def _find_seed(data: bytes, checksum: int, is_crc32c: bool) -> int:
 
 @lru_cache(4096)
 def _inverse(size: int, is_crc32c: bool) -> Inverse:
-    checksum, data = checksum_function(is_crc32c), bytes(size)
+    checksum = checksum_function(is_crc32c)
+    data = bytes(size)
     return Inverse(lambda initial: checksum(initial, data))

@@ -26,7 +26,8 @@ class Keys:
     """The keys for the file. Creating this object reports those whose values are lost."""
 
     def __init__(self, v3: V3Replay, values: Values, account: Account) -> None:
-        self._store, self._values = v3.store, values
+        self._store = v3.store
+        self._values = values
         self._items: list[bytes | tuple[Found, int]] = []  # an entry, or a fallback and its lease
         for part in v3.store.live.parts():
             for entry in part:
@@ -34,7 +35,8 @@ class Keys:
                 if damaged is None:
                     self._items.append(entry)
                     continue
-                name, older = f"key {quote(key_of(entry))}", damaged.older
+                name = f"key {quote(key_of(entry))}"
+                older = damaged.older
                 if older is None or not _is_same_life(older.entry, entry):
                     account.lost(f"{name} of revision {damaged.revision}")
                     continue

@@ -55,7 +55,8 @@ class SnapshotRows:
 
     def read(self, machine: int) -> Iterator[SnapshotRow | None]:
         """Yield the rows of one state machine, and None where blocks of any are missing."""
-        finder, has_damage = DroppedRowFinder(), False
+        finder = DroppedRowFinder()
+        has_damage = False
         for block in self._blocks():
             if block is None:
                 has_damage = True
@@ -85,7 +86,8 @@ class SnapshotRows:
             if kind == FOOTER_KIND:
                 return
             yield PackedRows(machine, count, data)
-            offset, seeds = offset + HEADER_BYTES + length, {_stored_crc(header)}
+            offset = offset + HEADER_BYTES + length
+            seeds = {_stored_crc(header)}
             progress.advance(HEADER_BYTES + length)
 
     def _read_file_header(self) -> tuple[int, set[int]]:
@@ -108,7 +110,8 @@ class SnapshotRows:
         header = self._source.read(self._path, offset, HEADER_BYTES)
         if len(header) < HEADER_BYTES:
             return b"", b""
-        length, begin = read_header(header).length, offset + HEADER_BYTES
+        length = read_header(header).length
+        begin = offset + HEADER_BYTES
         fits = length <= min(self._size - begin, _BLOCK_BYTES_MAX)
         return header, self._source.read(self._path, begin, length) if fits else b""
 
@@ -136,7 +139,8 @@ class SnapshotRows:
         for begin in range(damaged + 1, self._size, BLOCK_BYTES):
             window = self._source.read(self._path, begin, BLOCK_BYTES + HEADER_BYTES - 1)
             for match in _BLOCK_START.finditer(window):
-                offset, header = begin + match.start(), window[match.start() :][:HEADER_BYTES]
+                offset = begin + match.start()
+                header = window[match.start() :][:HEADER_BYTES]
                 if len(header) == HEADER_BYTES:
                     if found := self._find_block(offset, seeds | {stored.get(offset, 0)}):
                         return offset, found

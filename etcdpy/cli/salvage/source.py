@@ -114,7 +114,8 @@ class Source:
             raise CannotCheckError(f"cannot lock {path}: {reason_of(error)}") from error
 
     def _read_formats(self) -> list[Format]:
-        formats, errors = [], []
+        formats = []
+        errors = []
         for name in (layout.STORE_NAME, layout.FORMAT_NAME):
             try:
                 if exists(join(self.path, name)):

@@ -85,11 +85,13 @@ class Tail:
         self.last = {}
 
     def _read_file(self, source: Source, number: int) -> None:
-        path, run = join(source.versions_path, versions_name(number)), None
+        path = join(source.versions_path, versions_name(number))
+        run = None
         for record in read_records(source, number, None):
             if not record.entry:
                 continue
-            found, serial = found_in_file(path, record), record.serial
+            found = found_in_file(path, record)
+            serial = record.serial
             if run is not None and serial == run.last_serial + 1:
                 self._runs.pop()
                 run = _Run(run.first_serial, serial, run.after, found.revision)
@@ -101,11 +103,13 @@ class Tail:
                 self.add(found)
 
     def _find_complete(self) -> int:
-        after, serial = self.revision, None
+        after = self.revision
+        serial = None
         for run in sorted(self._runs, key=lambda run: (run.last_revision, run.last_serial))[::-1]:
             if run.last_revision < after or (serial is not None and run.last_serial < serial - 1):
                 break
-            after, serial = min(after, run.after), min(serial or run.first_serial, run.first_serial)
+            after = min(after, run.after)
+            serial = min(serial or run.first_serial, run.first_serial)
         return after
 
 
@@ -129,7 +133,8 @@ def align(
     An entry makes at most one revision, which rules out the first entries.
     """
     sample = min(tail.last.values(), key=lambda found: is_tombstone(found.entry))
-    version, only_deletes = decode_kv(values.read(sample)), is_tombstone(sample.entry)
+    version = decode_kv(values.read(sample))
+    only_deletes = is_tombstone(sample.entry)
     left: float = revision_count
     earliest = 0
     # Up to two indexes of each kind, from the most likely kind to the least.
@@ -139,7 +144,8 @@ def align(
     for step in steps:
         if isinstance(step, Gap):
             if left <= step.size:
-                earliest, gaps = earliest or step.first, [*gaps[:1], step.first]
+                earliest = earliest or step.first
+                gaps = [*gaps[:1], step.first]
             left -= step.size
         elif writes := writes_of(step.command.request):
             left -= 1

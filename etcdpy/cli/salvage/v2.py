@@ -42,11 +42,13 @@ class V2Replay:
         self.lost_after = 0
         self.uncertain: set[bytes] = set()
         self.auth = AuthDoubt()
-        self._source, self._log = source, log
+        self._source = source
+        self._log = log
 
     def run(self, explained: Collection[Gap]) -> None:
         """`explained` are gaps that held only v3 writes. Raises: ContentError."""
-        log, (index, term) = self._log, self._load()
+        log = self._log
+        (index, term) = self._load()
         if not self.is_complete:
             self.auth.lose_state()
         self.auth.observe(is_v2_on(self.tree), is_committed=True)
@@ -115,7 +117,8 @@ def _read_part(source: Source, info: SnapshotInfo) -> Tree:
     A row has only a node's depth and name, so after a lost block the paths are unknown until the
     next child of the root.
     """
-    tree, index = Tree(), 0
+    tree = Tree()
+    index = 0
     names: list[bytes] | None = []
     for row in SnapshotRows(source, info).read(TREE):
         if row is None:
@@ -144,5 +147,6 @@ def _place(tree: Tree, path: bytes, fields: SnapshotRow) -> int:
                 Command(CommandKind.SET, 0, path, value or b"", is_dir, expiration_ns=expiration_ns)
             )
         if (node := tree.find_node(path)) is not None:
-            node.modified_index, node.created_index = modified, created
+            node.modified_index = modified
+            node.created_index = created
     return int(modified)

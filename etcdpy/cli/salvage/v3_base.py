@@ -125,7 +125,8 @@ class _Loader:
         self._may_have_dead = False  # whether versions were taken without knowing their dead marks
 
     def load(self) -> Base:
-        base, reader = self._base, SnapshotRows(self._source, self._info)
+        base = self._base
+        reader = SnapshotRows(self._source, self._info)
         for row in reader.read(KEYS):
             if row is None:
                 self._may_lack_users = self._may_lack_users or not self._end
@@ -146,11 +147,14 @@ class _Loader:
         else:
             base.is_complete = False
         if not base.is_complete:
-            base.state_index, base.index, base.term = base.index * has_state, 0, 0
+            base.state_index = base.index * has_state
+            base.index = 0
+            base.term = 0
         return base
 
     def _feed(self, row: SnapshotRow) -> None:
-        kind, self._has_rows = row[0], True
+        kind = row[0]
+        self._has_rows = True
         if kind in self._counts:
             self._counts[kind] += len(row[1])
             for version in row[1]:
@@ -180,14 +184,16 @@ class _Loader:
     def _read_files(self, totals: rows.Totals) -> None:
         """Collect the retained versions, and the revisions between those that are lost."""
         base = self._base
-        revision, has_hole = FIRST_REVISION + 1, False
+        revision = FIRST_REVISION + 1
+        has_hole = False
         for found in self._read_versions(totals):
             if found is None:
                 has_hole = True
                 continue
             if has_hole:
                 base.lost.append(Revisions(revision, found.revision))
-            revision, has_hole = found.revision, False
+            revision = found.revision
+            has_hole = False
             keep_newest(base.newest, found)
         if has_hole:
             base.lost.append(Revisions(revision, totals.revision))
@@ -204,17 +210,21 @@ class _Loader:
         progress = source.report.progress("reading version files", total, "versions")
         for state in self._manifest:
             path = join(source.versions_path, versions_name(state.number))
-            dead, position, serial = state.dead_marks(), 0, 0
+            dead = state.dead_marks()
+            position = 0
+            serial = 0
             for record in read_records(source, state.number, state):
                 progress.advance()
                 if not record.entry or record.serial >= totals.end_serial:
                     continue
                 if record.position == UNKNOWN:
                     self._may_have_dead = self._may_have_dead or dead.find(1, position) >= 0
-                    is_after_hole, is_dead = record.serial != serial + 1, False
+                    is_after_hole = record.serial != serial + 1
+                    is_dead = False
                 else:
                     is_after_hole = dead.find(0, position, record.position) >= 0
-                    position, is_dead = record.position + 1, bool(dead[record.position])
+                    position = record.position + 1
+                    is_dead = bool(dead[record.position])
                 serial = record.serial
                 if is_after_hole:
                     yield None

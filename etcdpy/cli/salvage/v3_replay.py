@@ -53,7 +53,10 @@ class V3Replay:
         self.gaps: list[Gap] = []
         self.explained: list[Gap] = []
         self.auth = AuthDoubt()
-        self._source, self._log, self._values, self._base = source, log, values, base
+        self._source = source
+        self._log = log
+        self._values = values
+        self._base = base
         self._replayer = Replayer(self.store, Tree(), base.level, values.scratch.write_versions)
         # The digest of the value that each doubtful key must have, or None if that is unknown.
         self._expected: dict[bytes, bytes | None] = {}
@@ -68,7 +71,8 @@ class V3Replay:
 
     def run(self) -> None:
         """Replay the log. Raises: ContentError for an entry of a newer release."""
-        base, log = self._base, self._log
+        base = self._base
+        log = self._log
         self.auth.observe(self.store.users.is_enabled, is_committed=True)
         if base.is_complete:
             self._load(base.newest, base.revision)
@@ -145,7 +149,8 @@ class V3Replay:
                     newest[key] = self._values.spool(remains.with_value(value))
 
     def _begin_without_snapshot(self) -> None:
-        base, tail = self._base, Tail(self._source, FIRST_REVISION)
+        base = self._base
+        tail = Tail(self._source, FIRST_REVISION)
         self._source.report.add_problem(
             "no snapshot has the whole v3 store, and the log does not reach back to its beginning"
         )
@@ -163,7 +168,8 @@ class V3Replay:
         if last > FIRST_REVISION:
             self.lost.append(Revisions(FIRST_REVISION + 1, last))
         self._replayer.level.advance_to(V3_ENGINE)
-        self._is_exact, self._has_tail = False, True
+        self._is_exact = False
+        self._has_tail = True
         place = align(tail, self._values, self._steps_after(0), 0) if tail.last else None
         if place is None or place.is_in_gap:
             tail.include_last()
@@ -188,7 +194,8 @@ class V3Replay:
         is_complete = tail.complete_after <= floor
         if not is_complete:
             self.lost.append(Revisions(floor + 1, tail.complete_after))
-        self._resume_index, self._doubt_index = found.index, found.earliest
+        self._resume_index = found.index
+        self._doubt_index = found.earliest
         if found.is_certain:
             self._doubt_index, self._sure = found.index, tail.revision - 1
         if found.is_in_gap:
@@ -241,7 +248,8 @@ class V3Replay:
             is_on = request.action in (Action.ENABLE, Action.LOG_IN)
             self.auth.count_step(is_on if is_on or request.action == Action.DISABLE else None)
         if not self._is_exact and step.index >= self._doubt_index:
-            writes, is_conditional = writes_of(request), _is_conditional(request)
+            writes = writes_of(request)
+            is_conditional = _is_conditional(request)
             for write in writes:
                 self._note_write(write, is_conditional=is_conditional)
             self._highest += bool(writes)
@@ -260,7 +268,8 @@ class V3Replay:
 
     def _apply_without_keys(self, step: Step) -> None:
         """Apply an entry whose changes of keys came from the version files, or are unknown."""
-        request, store = step.command.request, self.store
+        request = step.command.request
+        store = self.store
         self._prepare_leases(request)
         if isinstance(request, CompactionRequest):
             if request.revision <= store.revision:

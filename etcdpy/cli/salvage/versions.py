@@ -47,7 +47,8 @@ Newest = dict[bytes, Found]
 
 def found_in_file(path: str, record: Record) -> Found:
     """Describe a record whose key is known."""
-    version, offset = record.entry, record.offset + CHECKSUM_BYTES
+    version = record.entry
+    offset = record.offset + CHECKSUM_BYTES
     revision = mod_revision(version)
     if record.remains is not None:
         return Found(revision, version, remains=record.remains)
@@ -122,7 +123,8 @@ class Values:
         progress = self._source.report.progress("copying keys", len(ordered), "keys")
         for found in ordered:
             version = self.read(found)
-            key, lease = key_of(version), lease_of(version)
+            key = key_of(version)
+            lease = lease_of(version)
             previous = store.live.find(key)
             if not is_tombstone(version):
                 if lease and store.leases.find(lease) is None:

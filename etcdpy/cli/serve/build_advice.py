@@ -24,7 +24,8 @@ async def recommend_compiled_build(
     if is_compiled():
         return
     while True:
-        began_s, cpu_before_s = clock(), cpu_clock()
+        began_s = clock()
+        cpu_before_s = cpu_clock()
         await sleep(PERIOD_S)
         percent = 100 * (cpu_clock() - cpu_before_s) / (clock() - began_s)
         if percent >= BUSY_PERCENT:

@@ -109,7 +109,8 @@ async def _serve_until_signal(
     )
     if settings.namespace:
         cluster = Namespace(cluster, settings.namespace.encode("utf-8", "surrogateescape"))
-    own, prefix = settings.advertise_client_url, settings.resolver_prefix
+    own = settings.advertise_client_url
+    prefix = settings.resolver_prefix
     # The registry of proxies, for MemberList. Without it, clients get the real member list.
     registry = Registry(cluster, prefix, own, settings.resolver_ttl_s) if own else None
     parts = MetricSources(ProxyState(cluster))
@@ -250,7 +251,8 @@ async def resolve_endpoints(settings: Settings) -> Sequence[str]:
 
 def build_client_tls(settings: Settings) -> ServerTls | None:
     """Return the TLS configuration of the listeners, or None without TLS. Raises: ConfigError."""
-    cert_file, key_file = settings.cert_file, settings.key_file
+    cert_file = settings.cert_file
+    key_file = settings.key_file
     if not (cert_file or key_file or settings.trusted_ca_file):
         if not settings.auto_tls:
             _warn_of_unused_tls_flags(settings)
@@ -262,7 +264,8 @@ def build_client_tls(settings: Settings) -> ServerTls | None:
         made = make_self_signed(
             directory, [settings.listen_addr], settings.self_signed_cert_validity
         )
-        cert_file, key_file = str(made.cert), str(made.key)
+        cert_file = str(made.cert)
+        key_file = str(made.key)
     files = TlsSettings(
         cert_file=cert_file,
         key_file=key_file,

@@ -112,7 +112,8 @@ class _Collector(logging.Handler):
 @contextmanager
 def deferring_lines() -> Iterator[None]:
     """Write the block's log lines only at its end, in the format that it has chosen by then."""
-    ours, collector = logging.getLogger("etcdpy"), _Collector()
+    ours = logging.getLogger("etcdpy")
+    collector = _Collector()
     ours.addHandler(collector)
     ours.propagate = False
     try:

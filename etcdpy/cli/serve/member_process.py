@@ -96,7 +96,8 @@ class _Process(Host):
     """Gives each member new listeners and a new event loop, and stops it on a signal."""
 
     def __init__(self, config: Config, clients_max: int) -> None:
-        self._config, self._clients_max = config, clients_max
+        self._config = config
+        self._clients_max = clients_max
         self.received: signal.Signals | None = None
         self.order: Order | None = None  # a confirmed `etcdpy recover`, until it is carried out
         self._signal: asyncio.Future[signal.Signals] | None = None  # once the member is ready
@@ -152,7 +153,8 @@ class _Process(Host):
         if self._signal is None:
             return
         if self._signal.done():  # perhaps while the member was stopping for another reason
-            self.received, self.is_stopping = self._signal.result(), True
+            self.received = self._signal.result()
+            self.is_stopping = True
         else:
             release_signals()
 

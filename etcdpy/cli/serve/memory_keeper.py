@@ -70,7 +70,9 @@ class MemoryKeeper:
 
     def attach(self, server: Server | None) -> None:
         """Count the data of this member from now on."""
-        self._server, self._usual_bytes, self._full_due_s = server, None, None
+        self._server = server
+        self._usual_bytes = None
+        self._full_due_s = None
         self._is_starting = server is not None
 
     async def run(self) -> None:
@@ -81,7 +83,8 @@ class MemoryKeeper:
 
     async def check(self) -> None:
         """Do what is due."""
-        now_s, young_count = self._clock(), garbage_collector.count_collections()
+        now_s = self._clock()
+        young_count = garbage_collector.count_collections()
         if not garbage_collector.may_collect():
             return
         if self._is_starting:

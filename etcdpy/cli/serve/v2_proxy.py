@@ -79,7 +79,8 @@ def run(config: Config) -> int:
 
 async def _initial_peer_urls(config: Config, stored: StoredCluster) -> Sequence[str]:
     """Return the peer URLs from which to fetch the first member list. Raises: ConfigError."""
-    known, path = stored.read(), stored.path
+    known = stored.read()
+    path = stored.path
     if known is not None:
         for setting, source in (
             (config.discovery, "discovery token"),
@@ -110,7 +111,8 @@ async def _resolve_initial_members(config: Config) -> Mapping[str, Sequence[str]
             await wait_for_cluster(config.discovery, config.discovery_proxy)
         )
     if config.discovery_srv:
-        own, name = config.initial_advertise_peer_urls, config.discovery_srv_name
+        own = config.initial_advertise_peer_urls
+        name = config.discovery_srv_name
         return await discover_initial_members(
             config.discovery_srv, name, config.name, own, is_member=False
         )

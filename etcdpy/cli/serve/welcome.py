@@ -29,10 +29,12 @@ _INTERVALS_MAX: Final = 20
 def describe(config: Config, listeners: Sequence[Listener]) -> str:
     """Return the line for a member with these client listeners."""
     first = min(listeners, key=lambda one: (_is_unix(one), not one.accepts_cleartext))
-    address, scheme = listening_address(first), "http" if first.accepts_cleartext else "https"
+    address = listening_address(first)
+    scheme = "http" if first.accepts_cleartext else "https"
     curl = ["curl"]
     if _is_unix(first):
-        place, url = f"the socket {address}", f"{scheme}://localhost"
+        place = f"the socket {address}"
+        url = f"{scheme}://localhost"
         curl += ["--unix-socket", shlex.quote(address)]
     else:
         host, port = split_host_port(address)

@@ -31,7 +31,8 @@ def check_log(files: Files, directory: str, store_id: bytes, report: Report) -> 
     recorded = read_durable_end(files, directory, store_id) if paths else RecordedEnd()
     if recorded.is_damaged:
         report.add_problem(f"{join(directory, END_NAME)} is damaged; the next start repairs it")
-    problem_count, segments = report.problem_count, []
+    problem_count = report.problem_count
+    segments = []
     link: SegmentLink | None = None  # the end of the previous segment, if that is intact
     for path, next_path in zip(paths, [*paths[1:], ""], strict=False):
         before, link = link, None
@@ -65,7 +66,8 @@ def check_snapshots(snapshots: Snapshots, report: Report) -> list[IntactSnapshot
     """Verify every snapshot file. Return the intact ones, newest first."""
     # A copy of the directory may have omitted an empty subdirectory.
     listed = snapshots.listing().snapshots if isdir(snapshots.directory) else []
-    progress, intact = report.progress("checking snapshots", len(listed), "files"), []
+    progress = report.progress("checking snapshots", len(listed), "files")
+    intact = []
     for info in listed:
         try:
             with SnapshotReader(snapshots.files, info.path, snapshots.store_id) as reader:

@@ -55,7 +55,8 @@ def _run(invocation: Invocation) -> int:
     except Exception as error:  # Python's own exit code, 1, would mean damage
         traceback.print_exception(error)
         return DAMAGED if report.problem_count else UNCHECKED
-    count, age_ns_max = report.problem_count, invocation.values["max-age"]
+    count = report.problem_count
+    age_ns_max = invocation.values["max-age"]
     if age_ns_max and time_ms is not None:
         _check_age(invocation.argument, time_ms, age_ns_max, report)
     if count:
@@ -84,7 +85,8 @@ def _check_age(source: str, time_ms: int, age_ns_max: int, report: Report) -> No
     if age_ns < -_SKEW_NS_MAX:
         report.add_problem(f"{found}, which is in the future, so its age is unknown")
     elif age_ns > age_ns_max:
-        age, limit = format_duration(age_ns - age_ns % NS_PER_S), format_duration(age_ns_max)
+        age = format_duration(age_ns - age_ns % NS_PER_S)
+        limit = format_duration(age_ns_max)
         report.add_problem(f"{found}, {age} ago, which exceeds --max-age {limit}")
 
 
@@ -93,7 +95,8 @@ def _check(invocation: Invocation, report: Report) -> int | None:
 
     Raises: CannotCheckError, ConfigError or FatalError if the check is not possible.
     """
-    source, values = invocation.argument, invocation.values
+    source = invocation.argument
+    values = invocation.values
     if "://" in source:
         return _check_backup(source, values["backup-key-file"], report)
     path = Path(source)

@@ -41,7 +41,8 @@ def check_data_directory(path: str, wal_dir: str, report: Report) -> None:
     """Check a directory that a member has used. Raises: CannotCheckError."""
     if wal_dir and not isdir(wal_dir):
         raise CannotCheckError(f"--wal-dir {wal_dir} is not a directory")
-    files, layout = SourceFiles(), Layout(normpath(path), wal_dir and normpath(wal_dir))
+    files = SourceFiles()
+    layout = Layout(normpath(path), wal_dir and normpath(wal_dir))
     with ExitStack() as stack:
         data_dir = _open(files, layout, report)
         if data_dir is not None:
@@ -67,7 +68,8 @@ def _check_files(
     segments = segments or _find_repairable_log(files, wal_path, store.store_id, intact)
     usable = _find_usable(snapshots, intact, segments)
     with closing(VersionDirectory(files, join(layout.path, VERSIONS_NAME))) as versions:
-        check, point = VersionCheck(versions, usable, report), None
+        check = VersionCheck(versions, usable, report)
+        point = None
         check.check_indexes()
         if data_dir is not None and segments:
             report.show(
@@ -222,7 +224,8 @@ def _replay(
     report: Report,
 ) -> None:
     """Apply the whole log, since the stored commit index can lag. Raises: FatalError."""
-    store, tree = states.get(KEYS), states.get(TREE)
+    store = states.get(KEYS)
+    tree = states.get(TREE)
     if tree is None and point.found is not None:
         raise FatalError(f"{point.found.path}: it lacks the v2 store and the members")
     replayer = Replayer(

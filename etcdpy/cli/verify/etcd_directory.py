@@ -45,7 +45,8 @@ def check_etcd_directory(member: Path, wal_dir: str, report: Report) -> None:
 
 def _check_content(directory: EtcdDirectory, report: Report) -> None:
     """Raises: SourceError, or any of `INVALID_SNAPSHOT_ERRORS`."""
-    database, index = directory.database, snapshot_file.LOG_INDEX
+    database = directory.database
+    index = snapshot_file.LOG_INDEX
     tree, warnings = choose_v2_store(database, directory)
     for warning in warnings:
         report.note(warning)

@@ -63,7 +63,8 @@ class Report:
         """Turn a member's warnings into notes, and drop its other log lines about old entries."""
         logger = logging.getLogger("etcdpy")
         before = logger.handlers, logger.propagate
-        logger.handlers, logger.propagate = [_NoteHandler(self)], False
+        logger.handlers = [_NoteHandler(self)]
+        logger.propagate = False
         try:
             yield
         finally:

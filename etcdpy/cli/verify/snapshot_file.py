@@ -77,7 +77,8 @@ def _check_hash(path: Path, report: Report) -> None:
 
 def check_structure(path: Path, file: BoltFile, report: Report) -> bool:
     """Read every page of every bucket, and return whether all of them are valid."""
-    problem_count, size_bytes = report.problem_count, path.stat().st_size
+    problem_count = report.problem_count
+    size_bytes = path.stat().st_size
     if size_bytes < file.size_bytes:
         report.add_problem(
             f"{path}: it is truncated at offset {size_bytes}; its pages end at {file.size_bytes}"

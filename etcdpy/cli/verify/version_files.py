@@ -60,7 +60,8 @@ class VersionCheck:
         """
         total = sum(state.version_count for state in self.states.values())
         progress = self._report.progress("checking version files", total, "versions")
-        paths, needed = [one.path for one in segments], {state.number: state for state in used}
+        paths = [one.path for one in segments]
+        needed = {state.number: state for state in used}
         lost_count = 0
         for number, state in sorted((needed | self.states).items()):
             dead = needed[number].dead_marks() if number in needed else bytearray()
@@ -84,14 +85,16 @@ class VersionCheck:
         is_present = name in self._versions.rebuilt or self._versions.size_of(name) > 0
         for position, (record, _, entry) in enumerate(read_index(self._versions, state)):
             data = self._versions.read(name, record.offset, record.size) if is_present else b""
-            checksum, stored = data[:CHECKSUM_BYTES], data[CHECKSUM_BYTES:]
+            checksum = data[:CHECKSUM_BYTES]
+            stored = data[CHECKSUM_BYTES:]
             if len(data) < record.size or data != record.encode(stored):
                 yield position, Remains(record, entry, int.from_bytes(checksum, "little")), stored
             progress.advance()
 
     def _report_retained(self, remains: Remains, stored: bytes, log_paths: list[str]) -> bool:
         """Report a damaged value that the member needs, and return whether it is lost."""
-        key, size = key_of(remains.entry), size_of(remains.entry)
+        key = key_of(remains.entry)
+        size = size_of(remains.entry)
         # A record that is cut off has no checksum by which to recognize its value in the log.
         values = find_values(self._versions.files, log_paths if stored else [], key, size)
         has_copy = remains.find_intact(stored) or any(map(remains.has_value, values))

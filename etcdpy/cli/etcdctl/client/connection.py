@@ -132,7 +132,8 @@ class Client:
             time_limit_s = (
                 None if time_limit_s is None else time_limit_s - (time.monotonic() - began_s)
             )
-        channel, path = self.connect(), _path(method)
+        channel = self.connect()
+        path = _path(method)
         response = channel.call(path, message, timeout_s=time_limit_s, is_idempotent=is_idempotent)
         if response.status.text == V2_ROOT_NEEDED.text and self._security.password:
             login = os.fsencode(f"{self._security.user}:{self._security.password}")
@@ -182,7 +183,8 @@ class Client:
         if (status := self._log_in()) is None:
             return None
         if status.code in (Code.DEADLINE_EXCEEDED, Code.UNAVAILABLE):
-            path, timeout_s = _path(method), self.timeout_s
+            path = _path(method)
+            timeout_s = self.timeout_s
             response = channel.call(
                 path, message, timeout_s=timeout_s, metadata=metadata, is_idempotent=True
             )
@@ -251,7 +253,8 @@ class Client:
         if not (self._is_explained or self.is_quiet):
             from etcdpy.cli.etcdctl.client import diagnostics
 
-            endpoint, security = self.transport.balancer.current, self._security
+            endpoint = self.transport.balancer.current
+            security = self._security
             self._is_explained = diagnostics.explain_error(
                 error, endpoint, security.tls, has_tls=security.has_tls
             )
@@ -261,7 +264,8 @@ class Client:
         if not self._is_explained and self.was_reached:
             from etcdpy.cli.etcdctl.client import diagnostics
 
-            endpoint, security = self.transport.balancer.current, self._security
+            endpoint = self.transport.balancer.current
+            security = self._security
             if text := diagnostics.find_condition(endpoint, security.tls, has_tls=security.has_tls):
                 diagnostics.print_condition(endpoint, text)
 

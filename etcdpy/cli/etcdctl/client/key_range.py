@@ -19,7 +19,8 @@ class KeyRange:
         Raises: CallError if the revision is not available.
         """
         self._client = client
-        self._key, self._end = key, end
+        self._key = key
+        self._end = end
         request = self._request(revision)
         request.count_only = True
         response = fetch_range(client, request)

@@ -51,7 +51,8 @@ def pages(
     the cost of slower decoding. All pages are read at the revision of the first.
     Raises: CallError if a request fails, for example because that revision has been compacted.
     """
-    pager, expected = Pager(request), 0
+    pager = Pager(request)
+    expected = 0
     while True:
         response = fetch_range(client, request, expected)
         yield response

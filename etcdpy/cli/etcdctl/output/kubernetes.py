@@ -61,7 +61,8 @@ def comparable(
 
     An empty value has no lines. The lines differ whenever the values do, even if they are masked.
     """
-    first, second = _decode(before), _decode(after)
+    first = _decode(before)
+    second = _decode(after)
     if not (_is_object(first) or _is_object(second)):
         return None
     earlier: dict[str, object] = {}

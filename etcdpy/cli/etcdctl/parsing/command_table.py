@@ -350,7 +350,8 @@ def find_subcommand(group: Command, word: str) -> Command | None:
 
 def find(words: Sequence[str]) -> tuple[Command, list[str]]:
     """Return the command that a command line names, and the remaining words."""
-    command, rest = ROOT, list(words)
+    command = ROOT
+    rest = list(words)
     while not command.handler:
         names = strip_flags(rest, flags_of(command))
         subcommand = find_subcommand(command, names[0]) if names else None

@@ -114,11 +114,13 @@ def _find_hint(name: str, flags: set[str]) -> _Hint | None:
 
 
 def _transaction(name: str, conditions: list[str], *, has_ttl: bool) -> _Hint:
-    text, request = "txn, which prints FAILURE if the comparison fails", "put KEY VALUE"
+    text = "txn, which prints FAILURE if the comparison fails"
+    request = "put KEY VALUE"
     if name == "rm":
         request = "del KEY"
     elif has_ttl:
-        text, request = f"{text}; lease grant gives a LEASE", "put --lease=LEASE KEY VALUE"
+        text = f"{text}; lease grant gives a LEASE"
+        request = "put --lease=LEASE KEY VALUE"
     lines = r"\n".join([*conditions, "", request, "", "", ""])
     return _Hint(text, f"printf '{lines}' | etcdctl txn")
 

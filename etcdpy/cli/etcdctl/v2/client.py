@@ -26,7 +26,8 @@ from etcdpy.http.grpc.endpoints import tls_or_default
 
 _PORTS = {"http": 80, "https": 443}
 _REDIRECTS_MAX = 9  # so that at most ten requests are sent
-_OK, _UNAUTHORIZED = 200, 401
+_OK = 200
+_UNAUTHORIZED = 401
 #: Limits each dial during an outage, because the kernel's own retries end up a minute apart.
 _REDIAL_S = 15
 #: In the JSON of a user. A form has no quotation marks, because it escapes them.

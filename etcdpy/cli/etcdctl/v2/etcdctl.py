@@ -60,7 +60,8 @@ def _run(words: Sequence[str]) -> int:
         if found is None:
             hint = _v3_hint(rest[0]) if command is ROOT else ""
             raise CtlError(f"No help topic for '{rest[0]}'{hint}", _UNKNOWN)
-        command, rest = found, rest[1:]
+        command = found
+        rest = rest[1:]
     if not command.handler:
         return _show_help(command)
     flags = (*command.flags, HELP)

@@ -14,7 +14,8 @@ from etcdpy.cli.common.flags import Flag, Options
 
 def parse(words: Sequence[str], flags: Sequence[Flag]) -> tuple[Options, list[str]]:
     """Return the flag values and the words from the first non-flag on. Raises: FlagError."""
-    options, known = Options(flags), _by_name(flags)
+    options = Options(flags)
+    known = _by_name(flags)
     is_boolean = {name: flag.is_boolean for name, flag in known.items()}
     rest = parse_goflags(words, is_boolean, lambda name, text: _store(options, known[name], text))
     return options, rest
@@ -29,7 +30,9 @@ def in_order(
     `runs_command` is for `exec-watch`: its key stays in place, and so does the `--` in
     `KEY -- COMMAND`. In `COMMAND -- -FLAG KEY`, the `--` only ends the flags.
     """
-    known, first, rest = _by_name(flags), list[str](), list[str]()
+    known = _by_name(flags)
+    first = list[str]()
+    rest = list[str]()
     may_be_value = False
     for at, word in enumerate(words):
         if word == "--":

@@ -41,7 +41,8 @@ class Invocation:
 
         Raises: CtlError, RequestError.
         """
-        client, is_verbose = self.unsynced_client, self.settings.is_on("debug")
+        client = self.unsynced_client
+        is_verbose = self.settings.is_on("debug")
         if not self.settings.is_on("no-sync"):
             self._sync(client, is_verbose)
         if is_verbose:
@@ -53,7 +54,8 @@ class Invocation:
     def unsynced_client(self) -> Client:
         """A client for the given endpoints only, without a total timeout. Raises: CtlError."""
         given = self._endpoints()
-        endpoints, tls = [full_endpoint(text) for text in given], self._tls()
+        endpoints = [full_endpoint(text) for text in given]
+        tls = self._tls()
         user = self._text("username")
         if user and ":" not in user:
             from etcdpy.cli.etcdctl.output import prompts
@@ -142,7 +144,8 @@ class Invocation:
 
 def _find_v3_login() -> Callable[[], bytes] | None:
     """Return a function for v3's `name:password`, which asks a person for a missing password."""
-    user, password = os.environ.get("ETCDCTL_USER"), os.environ.get("ETCDCTL_PASSWORD")
+    user = os.environ.get("ETCDCTL_USER")
+    password = os.environ.get("ETCDCTL_PASSWORD")
     if not user:
         return None
 
@@ -155,7 +158,8 @@ def _find_v3_login() -> Callable[[], bytes] | None:
             return b""
         return os.fsencode(f"{user}:{prompts.read_password('Password: ')}")
 
-    cached, lock = cache(read), Lock()
+    cached = cache(read)
+    lock = Lock()
 
     def read_once() -> bytes:
         with lock:  # the threads of an import share one prompt

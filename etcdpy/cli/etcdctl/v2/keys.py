@@ -41,7 +41,8 @@ Node = dict[str, Any]
 
 def put(invocation: Invocation) -> None:
     """Set a key's value."""
-    key, value = key_of(invocation), _value(invocation)
+    key = key_of(invocation)
+    value = _value(invocation)
     index = invocation.options.number("swap-with-index")
     query = {
         "prevIndex": str(index) if index else "",
@@ -52,7 +53,8 @@ def put(invocation: Invocation) -> None:
 
 def make(invocation: Invocation) -> None:
     """Create a key, or an in-order key with `--in-order`."""
-    key, value = key_of(invocation), _value(invocation)
+    key = key_of(invocation)
+    value = _value(invocation)
     if invocation.options.is_on("in-order"):
         _show(invocation, _write(invocation, "POST", key, {}, value))
     else:
@@ -90,7 +92,8 @@ def _put_dir(invocation: Invocation, query: dict[str, str]) -> None:
 
 def remove(invocation: Invocation) -> None:
     """Remove a key or a directory."""
-    key, options = key_of(invocation), invocation.options
+    key = key_of(invocation)
+    options = invocation.options
     index = options.number("with-index")
     query = {
         "dir": "true" if options.is_on("dir") else "",
@@ -129,7 +132,8 @@ def list_keys(invocation: Invocation) -> None:
     if invocation.output != "simple":
         _show(invocation, result)
         return
-    node, mark = result["node"], "/" if invocation.options.is_on("p") else ""
+    node = result["node"]
+    mark = "/" if invocation.options.is_on("p") else ""
     lines = [] if node.get("dir") else [node["key"]]
     left = list(reversed(node.get("nodes") or []))
     while left:
@@ -226,7 +230,8 @@ def request_keys(
 def raise_if_error(found: Node) -> None:
     """Raise RequestError if a response's JSON is an error of the keys API."""
     if "errorCode" in found:
-        cause, index = found.get("cause", ""), found.get("index", 0)
+        cause = found.get("cause", "")
+        index = found.get("index", 0)
         kind = KeyNotFoundError if found["errorCode"] == KEY_NOT_FOUND else RequestError
         raise kind(f"{found['errorCode']}: {found['message']} ({cause}) [{index}]")
 
@@ -237,7 +242,8 @@ def _show(invocation: Invocation, result: Node) -> None:
 
 def show(result: Node, output: str) -> None:
     """Print a result in the given output format."""
-    node, before = result["node"], result.get("prevNode") or {}
+    node = result["node"]
+    before = result.get("prevNode") or {}
     is_removal = result["action"] == "delete"
     if output == "json":
         shown = {

@@ -68,7 +68,8 @@ def list_members(invocation: Invocation) -> None:
     except CtlError as error:
         raise CtlError(f"Failed to get leader:  {error}") from None
     for member in members:
-        peer_urls, client_urls = ",".join(member["peerURLs"]), ",".join(member["clientURLs"])
+        peer_urls = ",".join(member["peerURLs"])
+        client_urls = ",".join(member["clientURLs"])
         if member["name"]:
             print(
                 f"{member['id']}: name={member['name']} peerURLs={peer_urls}"
@@ -155,7 +156,8 @@ def health(invocation: Invocation) -> int:
 
 def _is_healthy(client: Client, member: Member) -> bool:
     """Try a member's client URLs until one reports its health; print and return the result."""
-    name, urls = f"member {member['id']}", member["clientURLs"]
+    name = f"member {member['id']}"
+    urls = member["clientURLs"]
     if not urls:
         print(f"{name} is unreachable: no available published client urls")
         return False

@@ -41,7 +41,8 @@ def restore(invocation: Invocation) -> None:
     if len(invocation.arguments) != 1:
         raise ArgumentsError("restore needs one key or directory, before the flags; / is all keys")
     path = posixpath.normpath(f"/{invocation.arguments[0].lstrip('/')}")
-    source, report = source_of(invocation.options), Report(invocation.options)
+    source = source_of(invocation.options)
+    report = Report(invocation.options)
     if invocation.output != "simple":
         raise ArgumentsError(f"restore does not support the output format {invocation.output}")
     client = invocation.client
@@ -107,7 +108,9 @@ class _Restore:
         return _is_same(node.value, node.expires_ns, current, needs_proof=needs_proof)
 
     def _plan_write(self, node: V2Node, current: Node | None, target: Target | None) -> None:
-        report, name, left = self._report, _name_of(node), target.left if target else None
+        report = self._report
+        name = _name_of(node)
+        left = target.left if target else None
         is_as_left = bool(
             current and left and _is_same(left.value, left.limit, current, needs_proof=False)
         )
@@ -124,7 +127,8 @@ class _Restore:
         for node, end_ns in wanted:
             if node.path not in self._planned:
                 continue
-            now_ns, index = time.time_ns(), self._planned[node.path]
+            now_ns = time.time_ns()
+            index = self._planned[node.path]
             if end_ns <= now_ns:
                 self._report.skip(_name_of(node), Skip.EXPIRED)
             elif self._write(node, index, math.ceil((node.expires_ns - now_ns) / NS_PER_S)):
@@ -167,7 +171,8 @@ def _select(nodes: Iterable[V2Node], path: str) -> Iterator[_Wanted]:
 
     A write would create such a directory without its TTL, and so make its keys permanent.
     """
-    ends, above = dict[str, float](), list[_Wanted]()
+    ends = dict[str, float]()
+    above = list[_Wanted]()
     for node in nodes:
         inherited = ends.get(posixpath.dirname(node.path), math.inf)
         end_ns = min(inherited, node.expires_ns or math.inf)

@@ -72,7 +72,8 @@ def read_tree(client: Client, path: bytes) -> tuple[Nodes, int] | None:
     result = _find(client, path + b"/", {"quorum": "true", "recursive": "true"})
     if result is None:
         return None
-    nodes, left = Nodes(), [result["node"]]
+    nodes = Nodes()
+    left = [result["node"]]
     while left:
         fields = left.pop()
         left += fields.get("nodes") or ()
@@ -101,9 +102,11 @@ def _node_of(client: Client, fields: Node) -> KeyValue:
     name = fields.get("key", "").rstrip("/") + ("/" if fields.get("dir") else "")
     # A byte that the server has replaced stays invalid, so it equals nothing by accident.
     key, value = (text.encode(errors="surrogatepass") for text in (name, fields.get("value", "")))
-    index, is_exact = fields.get("modifiedIndex", 0), is_text(value)
+    index = fields.get("modifiedIndex", 0)
+    is_exact = is_text(value)
     if not is_exact and is_text(key) and (exact := find_exact_value(client, name, index)):
-        value, is_exact = exact, True
+        value = exact
+        is_exact = True
     return KeyValue(
         key=key,
         value=value,
@@ -128,7 +131,8 @@ def plan(
     skipped = {name for name in removed if _is_held(name, current, wanted)}
     kept = skipped | {above for name in skipped for above in directories_above(name)}
     removed -= kept
-    writes, obstacles = list[Change](), set[bytes]()
+    writes = list[Change]()
+    obstacles = set[bytes]()
     for name, node in sorted(wanted.items()):
         is_blocked = any(rival in current for rival in rivals_of(name))
         is_read = is_blocked or name in current or _is_listed(name, prefix)
@@ -192,7 +196,8 @@ def write_changes(
     for change in changes:
         if not is_text(change.key):
             raise CtlError(f"--prune cannot remove {shown(change.key)}, whose name is not UTF-8")
-    progress, errors = Progress("{} keys".format), list[BaseException]()
+    progress = Progress("{} keys".format)
+    errors = list[BaseException]()
     for change, outcome in _write_concurrently(client, changes, writer_count):
         if error := outcome.exception():
             errors.append(error)
@@ -213,7 +218,8 @@ def _write_concurrently(
 
     The caller must wait for each outcome, because the next change uses the same client.
     """
-    ends_s, pending = dict[bytes, float](), deque[_Started]()
+    ends_s = dict[bytes, float]()
+    pending = deque[_Started]()
     written = {change.key for change in changes if change.value is not None}
 
     def write(own: Client, change: Change, earlier: list[Future[bool]]) -> bool:

@@ -57,7 +57,8 @@ def export(invocation: Invocation) -> None:
                 " it whole. Export other directories, or save a snapshot"
             )
     ttls = [KeyValue(key=kv.key, value=b"%d" % kv.lease) for kv in pairs if kv.lease]
-    prefix, is_json = path if path in nodes else path + b"/", invocation.output == "json"
+    prefix = path if path in nodes else path + b"/"
+    is_json = invocation.output == "json"
     for line in document(prefix, index, lambda: pairs, is_json=is_json, ttls=ttls):
         sys.stdout.buffer.write(line.encode() + b"\n")
     if is_directory(prefix) and not hidden:
@@ -67,9 +68,12 @@ def export(invocation: Invocation) -> None:
 
 def import_file(invocation: Invocation, writer_count: int) -> None:
     """Write the keys and directories in a file to the cluster."""
-    name, options = _argument(invocation, "import", "file", "- is stdin"), invocation.options
+    name = _argument(invocation, "import", "file", "- is stdin")
+    options = invocation.options
     prefix, wanted, is_complete = _read_file(invocation, name)
-    prunes, is_dry_run, counts = options.is_on("prune"), options.is_on("dry-run"), ChangeCounts()
+    prunes = options.is_on("prune")
+    is_dry_run = options.is_on("dry-run")
+    counts = ChangeCounts()
     if prunes and prefix is None:
         raise ArgumentsError("--prune needs a file with a prefix, which limits what is deleted")
     client = _client(invocation)
@@ -97,7 +101,8 @@ def diff(invocation: Invocation) -> None:
 
 
 def _ttl_note(change: Change) -> str:
-    old_s, new_s = change.before.lease if change.before else 0, change.lease
+    old_s = change.before.lease if change.before else 0
+    new_s = change.lease
     if change.value is None or bool(old_s) == bool(new_s):
         return ""
     return f" (gets a TTL of {new_s} s)" if new_s else " (loses its TTL)"

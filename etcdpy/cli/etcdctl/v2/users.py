@@ -64,7 +64,8 @@ def add(invocation: Invocation) -> None:
 
 def _patterns_of(invocation: Invocation, flag: str) -> set[str]:
     """Return the patterns for a flag's directories and all keys below them. Raises: CtlError."""
-    patterns, texts = set[str](), invocation.options.value(flag)
+    patterns = set[str]()
+    texts = invocation.options.value(flag)
     assert isinstance(texts, tuple)
     for text in texts:
         path = f"/{text.strip('/')}"
@@ -221,7 +222,8 @@ def revoke_role(invocation: Invocation) -> None:
 
 
 def _change_role(invocation: Invocation, change: str) -> None:
-    path, options = invocation.options.text("path"), invocation.options
+    path = invocation.options.text("path")
+    options = invocation.options
     if not path:
         raise CtlError("No path specified; please use `--path`")
     clean = posixpath.normpath(f"/{path.lstrip('/')}")
@@ -246,7 +248,8 @@ def _change_role(invocation: Invocation, change: str) -> None:
 def enable_auth(invocation: Invocation) -> None:
     """Enable authentication for the v2 API."""
     _require_no_arguments(invocation)
-    client, pattern = invocation.client, ""
+    client = invocation.client
+    pattern = ""
     with suppress(CtlError):  # afterwards, only v2's root can read the role
         keys = _find_keys(invocation, "guest")
         pattern = "/*" if keys is None else find_open_pattern(keys["read"], keys["write"])

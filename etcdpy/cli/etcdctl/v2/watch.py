@@ -39,9 +39,11 @@ def run_each(invocation: Invocation) -> None:
     if len(words) < 2:
         raise ArgumentsError("Error:  key and command to exec required")
     if "--" in words[1:]:
-        key, command = words[0], words[words.index("--", 1) + 1 :]
+        key = words[0]
+        command = words[words.index("--", 1) + 1 :]
     else:  # the key is the last word, as in etcd's etcdctl
-        key, command = words[-1], words[:-1]
+        key = words[-1]
+        command = words[:-1]
     signal.signal(signal.SIGCHLD, _reap)  # a command would inherit SIG_IGN
     for event in _changes(invocation, key):
         node = event["node"]
@@ -84,7 +86,8 @@ def _changes(invocation: Invocation, key: str) -> Iterator[Node]:
 
 def _wait_for_event(client: Client, request: V2Request) -> Node:
     """Return the next event, however long a network outage lasts. Raises: RequestError."""
-    client.is_cut_off, reported = False, ""
+    client.is_cut_off = False
+    reported = ""
     while True:
         try:
             return request_keys(client, request)

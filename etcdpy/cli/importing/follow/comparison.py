@@ -61,8 +61,10 @@ class Comparison:
 
     def compare_changed(self) -> None:
         """Compare the keys that have changed since they were last compared."""
-        store, begin = self._store, 0
-        keys, self._follower.changed = sorted(self._follower.changed or ()), set()
+        store = self._store
+        begin = 0
+        keys = sorted(self._follower.changed or ())
+        self._follower.changed = set()
         while begin < len(keys):
             part = _fitting(store, keys[begin : begin + TXN_OPS])
             revision, pairs = self._source.read_keys(part)
@@ -85,7 +87,8 @@ class Comparison:
 
     def compare_hash(self) -> int:
         """Compare HashKV. Return the revision, or 0 if the hashes are not comparable."""
-        follower, store = self._follower, self._store
+        follower = self._follower
+        store = self._store
         follower.catch_up()
         follower.repeat_compactions()
         follower.mirror.compact(store.compacted)  # the snapshot's compaction may not be swept yet
@@ -103,7 +106,8 @@ class Comparison:
         return revision
 
     def _hash(self, revision: int) -> int:
-        work, due_s = hash_history(self._store, revision, self._bumped), monotonic() + _CATCH_UP_S
+        work = hash_history(self._store, revision, self._bumped)
+        due_s = monotonic() + _CATCH_UP_S
         while True:
             try:
                 next(work)
@@ -117,7 +121,8 @@ class Comparison:
         self, low: bytes, high: bytes | None, revision: int, pairs: Sequence[KeyValue]
     ) -> None:
         self._follower.reach(revision)
-        store, entries = self._store, []
+        store = self._store
+        entries = []
         next_key: bytes | None = low
         while next_key is not None:
             page, next_key = store.page(next_key, high, revision, PAGE_KEYS)
@@ -150,7 +155,8 @@ def _plan_page(store: Store, low: bytes) -> tuple[bytes | None, int]:
 
     etcd visits every key of a requested range, whatever the limit, so each page needs its own end.
     """
-    entries, size_bytes = store.live.page(low, None, PAGE_KEYS + 1), 0
+    entries = store.live.page(low, None, PAGE_KEYS + 1)
+    size_bytes = 0
     for count, entry in enumerate(entries):
         if count == PAGE_KEYS or size_bytes >= PAGE_BYTES:
             return key_of(entry), count

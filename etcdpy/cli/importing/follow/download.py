@@ -79,7 +79,8 @@ def _receive(source: Source, file: IO[bytes]) -> Status:
         stream.cancel()
         return Status(Code.UNAVAILABLE, f"{current} does not respond")
     stream.send(b"", is_last=True)
-    digest, progress = hashlib.sha256(), None
+    digest = hashlib.sha256()
+    progress = None
     held = b""  # the newest blob, which is the digest if no other follows
     while (message := stream.receive(monotonic() + _SILENCE_S)) is not None:
         try:

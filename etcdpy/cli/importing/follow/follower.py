@@ -64,7 +64,8 @@ class Follower:
 
     def catch_up(self) -> None:
         """Add all revisions that the source has committed so far."""
-        known, revision = self.store.revision, self.source.revision()
+        known = self.store.revision
+        revision = self.source.revision()
         if revision < known:
             raise SourceError(
                 f"{self.source.name} went back from revision {known} to {revision}:"

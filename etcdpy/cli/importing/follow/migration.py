@@ -77,7 +77,8 @@ def preview(options: Options) -> None:
 def _announce(source: Source, options: Options) -> V2Copy:
     """Say what will be copied, and reject what cannot be."""
     revision, key_count = source.count_keys()
-    status, own_status = source.status(), source.find_api_status()
+    status = source.status()
+    own_status = source.find_api_status()
     say(
         f"Source: {'etcd' if own_status is None else 'etcdpy as etcd'} {status.version}, cluster"
         f" {source.cluster_id:x}, revision {revision}, {size_text(status.dbSize)}"
@@ -99,17 +100,16 @@ class _Migration:
         directory = member.data_dir.path
         with open_snapshot(source, directory) as file, gc_paused():
             self._v2.take_snapshot(file)
-            reader, progress = (
-                SnapshotFileReader(file, FIRST_INDEX),
-                Progress("loading the snapshot"),
-            )
+            reader = SnapshotFileReader(file, FIRST_INDEX)
+            progress = Progress("loading the snapshot")
 
             def write(engine: Engine) -> None:
                 progress.advance(engine.queue.size_bytes)
                 member.write_versions(engine)
 
             restored = reader.read(member.new_engine, write)
-        self._store, self._bumped = restored.store, restored.bumped
+        self._store = restored.store
+        self._bumped = restored.bumped
         for alarm in self._store.alarms.active:
             say(f"Warning: the source's alarm is not copied: {format_alarm(alarm)}")
         self._store.alarms = Alarms()  # they name members that the new cluster does not have
@@ -119,7 +119,8 @@ class _Migration:
 
     def compare(self) -> None:
         """Catch up, and compare everything that the source has so far."""
-        store, first = self._store, self._store.revision
+        store = self._store
+        first = self._store.revision
         revision = self._source.revision()
         behind = Progress("catching up", revision - first, "revisions")
         self._follower.reach(revision, lambda: behind.advance(store.revision - first - behind.done))
@@ -148,7 +149,9 @@ class _Migration:
                 return began_s
 
     def _wait_for(self, trigger: Trigger) -> None:
-        follower, tidy_s, report_s = self._follower, 0.0, monotonic() + _REPORT_S
+        follower = self._follower
+        tidy_s = 0.0
+        report_s = monotonic() + _REPORT_S
         while not trigger.take():
             follower.follow_until(monotonic() + _TICK_S)
             if monotonic() >= tidy_s or len(follower.changed or ()) > PAGE_KEYS:
@@ -173,7 +176,9 @@ class _Migration:
 
     def finish(self) -> None:
         """Make the directory startable, and say what it holds."""
-        store, tree, status = self._store, self._v2.tree(), self._source.status()
+        store = self._store
+        tree = self._v2.tree()
+        status = self._source.status()
         # Clients such as Patroni take a member whose term has gone back for a stale one.
         after = max(status.raftIndex, FIRST_INDEX), status.raftTerm
         self._member.write(store, tree, bumped=self._bumped, after=after)

@@ -56,7 +56,9 @@ class Mirror:
         store.commit()
 
     def _put(self, pair: KeyValue) -> None:
-        store, key, lease = self.store, pair.key, pair.lease
+        store = self.store
+        key = pair.key
+        lease = pair.lease
         if not key or pair.version < 1 or not 0 < pair.create_revision <= pair.mod_revision:
             raise SourceError(f"revision {pair.mod_revision} has an invalid key {quoted(key)}")
         if lease and store.leases.find(lease) is None:
@@ -101,7 +103,9 @@ class Mirror:
             if found is None:
                 leases.add(Lease(id_, ttl_s, FIRST_INDEX))
             else:
-                found.ttl_s, found.granted_index, found.remaining_s = ttl_s, FIRST_INDEX, 0
+                found.ttl_s = ttl_s
+                found.granted_index = FIRST_INDEX
+                found.remaining_s = 0
         leases.changed.clear()
 
     def compact(self, revision: int) -> None:

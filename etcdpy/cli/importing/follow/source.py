@@ -49,7 +49,8 @@ class Source:
         """Raises: ConfigError; ValueError for an invalid endpoint."""
         self.name = access.name
         options = ChannelOptions(keepalive=KeepaliveParams(INTERVAL_MIN_S, 5.0), fails_fast=True)
-        tls, credentials = access.new_tls_context(), Credentials(*access.login)
+        tls = access.new_tls_context()
+        credentials = Credentials(*access.login)
         self.channel = BlockingChannel(access.endpoints, tls, options, credentials, has_tls=False)
         self.cluster_id = 0  # of the first response
         self.snapshot_metadata = v2_metadata(*access.v2_login)
@@ -121,7 +122,8 @@ class Source:
 
     def find_hash(self, revision: int) -> rpc_pb2.HashKVResponse | None:
         """Return one member's HashKV, or None if the revision has been compacted."""
-        method, request = "Maintenance/HashKV", rpc_pb2.HashKVRequest(revision=revision)
+        method = "Maintenance/HashKV"
+        request = rpc_pb2.HashKVRequest(revision=revision)
         result = self._call(method, request.SerializeToString(), _HASH_TIMEOUT_S)
         if result.status.code == Code.OUT_OF_RANGE:  # or a member that lags has taken over
             return None
@@ -178,7 +180,9 @@ class Source:
 
     def _call(self, method: str, request: bytes, timeout_s: float = CALL_TIMEOUT_S) -> CallResult:
         """Return the first response that is not caused by an outage."""
-        channel, began_s, is_reported = self.channel, monotonic(), False
+        channel = self.channel
+        began_s = monotonic()
+        is_reported = False
         while True:
             result = channel.call(
                 f"/etcdserverpb.{method}", request, timeout_s=timeout_s, is_idempotent=True
@@ -200,7 +204,8 @@ class Source:
     def _call_each(self, method: str, requests: Sequence[bytes], kind: Any) -> Iterator[Any]:
         """Yield the responses in order. Many calls share each round trip."""
         for begin in range(0, len(requests), _CALLS_IN_FLIGHT):
-            part, streams = requests[begin : begin + _CALLS_IN_FLIGHT], []
+            part = requests[begin : begin + _CALLS_IN_FLIGHT]
+            streams = []
             deadline_s = monotonic() + CALL_TIMEOUT_S
             for request in part:
                 streams.append(self.channel.open(f"/etcdserverpb.{method}", deadline_s=deadline_s))

@@ -65,7 +65,8 @@ class Switch:
 
         Raises: StillWritingError, after which the mirror can follow on; FatalError.
         """
-        follower, detector = self._follower, WriterDetector(self._follower)
+        follower = self._follower
+        detector = WriterDetector(self._follower)
         self._v2.mark()
         follower.catch_up()
         quiet_until_s = monotonic() + quiet_s
@@ -82,7 +83,8 @@ class Switch:
             follower.observer = None
 
     def _read_final_state(self, detector: WriterDetector) -> None:
-        source, auth = self._source, self._source.find_auth_status()
+        source = self._source
+        auth = self._source.find_auth_status()
         if self._v2.needs_snapshot or not self._has_current_users(auth):
             say("taking a second snapshot, because users or v2 keys may have changed")
             with open_snapshot(source, self._directory) as file:

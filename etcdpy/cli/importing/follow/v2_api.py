@@ -48,7 +48,9 @@ class V2Api:
 
     def find_servers(self) -> bool:
         """Keep the members that serve the v2 API, and return whether there are any."""
-        serving, failures, request = [], [], HttpRequest("GET", _ENABLE_PATH)
+        serving = []
+        failures = []
+        request = HttpRequest("GET", _ENABLE_PATH)
         for endpoint in self._client.endpoints:
             try:
                 status = self._client.request_at(endpoint, request, _LIMITS).status
@@ -146,7 +148,8 @@ def _decode(response: http1.Response) -> Response:
 
 
 def _explain(failure: Failure) -> str:
-    endpoint, cause = Endpoint.parse(failure.endpoint), failure.cause
+    endpoint = Endpoint.parse(failure.endpoint)
+    cause = failure.cause
     if not isinstance(cause, HttpError):
         return f"{endpoint.authority}: status {cause.status}"
     if cause.os_error is not None:

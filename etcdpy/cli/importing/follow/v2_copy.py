@@ -117,7 +117,8 @@ class V2Copy:
         for index in range(self._index + 1, current + 1):
             event = self._api.find_event(index)
             if event is None:
-                path, modified = b"", 0
+                path = b""
+                modified = 0
                 with suppress(SourceError):  # a binary value must not end a copy by snapshot
                     listing = read_keys(self._api, self._options.hidden_paths)
                     path, modified = find_newest(listing.root)

@@ -37,7 +37,8 @@ def read_keys(api: V2Api, hidden_paths: Sequence[bytes]) -> Listing:
 
     Raises: SourceError.
     """
-    root, unreadable = new_directory(0), {}
+    root = new_directory(0)
+    unreadable = {}
     try:
         add_listing(root, api.find_listing(ROOT) or {})
         for path in sorted({*hidden_paths, *WELL_KNOWN_PATHS}):
@@ -71,7 +72,8 @@ def add_listing(root: Node, listing: dict[str, Any]) -> None:
 
     Raises: UnreadableKeyError, and then adds nothing.
     """
-    todo, nodes = [listing], []
+    todo = [listing]
+    nodes = []
     while todo:
         fields = todo.pop()
         todo += fields.pop("nodes", ())
@@ -86,7 +88,8 @@ def add_listing(root: Node, listing: dict[str, Any]) -> None:
 
 def _node_of(fields: dict[str, Any]) -> tuple[bytes, Node]:
     try:
-        path, value = fields["key"].encode(), fields.get("value", "").encode()
+        path = fields["key"].encode()
+        value = fields.get("value", "").encode()
     except UnicodeEncodeError:
         key = quoted(fields["key"].encode(errors="replace"))
         raise UnreadableKeyError(
@@ -107,7 +110,8 @@ def find_newest(root: Node) -> tuple[bytes, int]:
 
 def build_tree(root: Node, index: int) -> Tree:
     """Return a store with the nodes below `root` as its keys. Raises: SourceError."""
-    restorer, count = Restorer(), 0
+    restorer = Restorer()
+    count = 0
     try:
         restorer.feed((HEADER, FORMAT_VERSION, index, [0] * len(STAT_NAMES)))
         for row in _rows(root):

@@ -26,7 +26,8 @@ from etcdpy.pb.messages.auth import (
 from etcdpy.pb.messages.kv import Response
 
 _TYPES: Final = ("READ", "WRITE", "READWRITE")
-_READ, _WRITE = 0, 1
+_READ = 0
+_WRITE = 1
 _OPEN: Final = b"\0"
 
 
@@ -125,7 +126,8 @@ def _apply(invocation: Invocation, method: str, request: Message, done: str) -> 
 
 def _interval(invocation: Invocation, keys: list[str]) -> tuple[bytes, bytes]:
     """Return the `key` and `range_end` that the arguments select. Raises: ArgumentsError."""
-    is_prefix, is_from = invocation.options.is_on("prefix"), invocation.options.is_on("from-key")
+    is_prefix = invocation.options.is_on("prefix")
+    is_from = invocation.options.is_on("from-key")
     if is_prefix and is_from:
         raise ArgumentsError("--from-key and --prefix flags are mutually exclusive")
     if len(keys) > 1 and (is_prefix or is_from):

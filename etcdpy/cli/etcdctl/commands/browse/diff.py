@@ -21,7 +21,9 @@ _ABSENT = KeyValue()
 def diff(invocation: Invocation) -> None:
     """Print the difference between two revisions of a key."""
     (name,) = invocation.require_arguments(1, 1, "diff command needs one key")
-    output, client, key = invocation.output, invocation.client, os.fsencode(name)
+    output = invocation.output
+    client = invocation.client
+    key = os.fsencode(name)
     if output.format_name != "simple":
         raise output.unsupported_format_error()
     first, last = _revisions_of(invocation.options.text("rev"))
@@ -54,10 +56,12 @@ def _value_at(client: Client, key: bytes, revision: int) -> KeyValue:
 
 
 def _lines(key: bytes, before: KeyValue, after: KeyValue, *, reveal: bool) -> Iterator[bytes]:
-    both, name = (before, after), escape_text(key)
+    both = (before, after)
+    name = escape_text(key)
     from_name, to_name = [name.decode() if kv.version else "/dev/null" for kv in both]
     from_revision, to_revision = [
         f"revision {kv.mod_revision}" if kv.version else "" for kv in both
     ]
-    names, notes = (from_name, to_name), (from_revision, to_revision)
+    names = (from_name, to_name)
+    notes = (from_revision, to_revision)
     return key_diff(key, (before.value, after.value), names, notes, reveal=reveal)

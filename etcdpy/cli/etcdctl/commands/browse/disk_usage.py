@@ -40,7 +40,9 @@ def count(invocation: Invocation) -> None:
 
 def disk_usage(invocation: Invocation) -> None:
     """Print the size and key count of each directory."""
-    request, options, output = _request(invocation), invocation.options, invocation.output
+    request = _request(invocation)
+    options = invocation.options
+    output = invocation.output
     depth = options.number("depth")
     if depth < 0:
         raise ArgumentsError("--depth cannot be negative")

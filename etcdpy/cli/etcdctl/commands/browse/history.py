@@ -73,7 +73,8 @@ class KeyHistory:
 
         Raises: CtlError.
         """
-        stream, last = self._watch(1), KeyValue()
+        stream = self._watch(1)
+        last = KeyValue()
         while True:
             response = self._next_response(stream)
             if response.compact_revision:

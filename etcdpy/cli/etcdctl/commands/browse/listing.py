@@ -31,7 +31,8 @@ _Lister = Callable[[Client, bytes, int], Iterator[_Entry]]
 def ls(invocation: Invocation) -> None:
     """List the keys and subdirectories in a directory."""
     words = invocation.require_arguments(0, 1, "ls command takes at most one directory")
-    name, output = os.fsencode(words[0]) if words else b"", invocation.output
+    name = os.fsencode(words[0]) if words else b""
+    output = invocation.output
     revision = max(0, invocation.options.number("rev"))
     lister = keys_below if invocation.options.is_on("recursive") else children
     is_empty = True
@@ -59,7 +60,8 @@ def _entries_at(client: Client, name: bytes, revision: int, lister: _Lister) -> 
         yield entry
     if is_key and directory != name:
         request = RangeRequest(name)
-        request.revision, request.keys_only = revision, True
+        request.revision = revision
+        request.keys_only = True
         if fetch_range(client, request).kvs:
             yield name, False
 
@@ -67,7 +69,8 @@ def _entries_at(client: Client, name: bytes, revision: int, lister: _Lister) -> 
 def keys_below(client: Client, directory: bytes, revision: int = 0) -> Iterator[_Entry]:
     """Yield every key below a directory, at any depth. Raises: CallError."""
     request = RangeRequest(directory or b"\0", prefix_end(directory))
-    request.revision, request.keys_only = revision, True
+    request.revision = revision
+    request.keys_only = True
     for response in pages(client, request):
         yield from [(kv.key, False) for kv in response.kvs]
 
@@ -79,8 +82,12 @@ def children(client: Client, directory: bytes, revision: int = 0) -> Iterator[_E
     Raises: CallError.
     """
     request = RangeRequest(directory or b"\0", prefix_end(directory))
-    request.revision, request.keys_only, request.limit = revision, True, _PAGE_KEYS_MIN
-    last, few, left = b"", _PAGE_KEYS_MIN, 0
+    request.revision = revision
+    request.keys_only = True
+    request.limit = _PAGE_KEYS_MIN
+    last = b""
+    few = _PAGE_KEYS_MIN
+    left = 0
     for number in count():
         began_s = time.monotonic()
         response = fetch_range(client, request, min(left, request.limit))

@@ -73,7 +73,9 @@ class Tree:
             return True
         end = prefix_end(directory)
         request = RangeRequest(after, self._end if end == b"\0" else end)
-        request.revision, request.keys_only, request.limit = self._revision, True, 1
+        request.revision = self._revision
+        request.keys_only = True
+        request.limit = 1
         return not fetch_range(self._client, request).kvs
 
 

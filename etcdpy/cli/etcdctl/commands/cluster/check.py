@@ -67,7 +67,8 @@ def perf(invocation: Invocation) -> None:
     print()
     took_s = load.took_s or [0.0]
     rate = len(load.took_s) / seconds
-    slowest_s, stddev_s = max(took_s), statistics.pstdev(took_s)
+    slowest_s = max(took_s)
+    stddev_s = statistics.pstdev(took_s)
     checks = (
         (not load.errors, f"{len(load.errors)} requests failed: {next(iter(load.errors), '')}"),
         (rate >= size.rate * _THROUGHPUT_RATIO_MIN, f"Throughput is {int(rate)} writes/s"),
@@ -92,7 +93,8 @@ def scale(invocation: Invocation) -> None:
         f"Start data scale check for work load [{size.pairs} key-value pairs,"
         f" 1024 bytes per key-value, {size.clients} concurrent clients]."
     )
-    load, written = LoadGenerator(invocation.client, prefix, size.clients), 0
+    load = LoadGenerator(invocation.client, prefix, size.clients)
+    written = 0
     while written < size.pairs:
         load.write(size.pairs // 100, 0.0, 0.0)
         written += size.pairs // 100
@@ -124,7 +126,8 @@ def _prepare(invocation: Invocation, command: str) -> tuple[_Workload, str]:
 
 def _clean_up(invocation: Invocation, prefix: str) -> None:
     """Delete the test keys, then compact and defragment if the flags request it."""
-    key, client = os.fsencode(prefix), invocation.client
+    key = os.fsencode(prefix)
+    client = invocation.client
     request = DeleteRangeRequest(key, prefix_end(key))
     response = client.call(
         "KV/DeleteRange", request.encode(), DeleteRangeResponse, has_deadline=False

@@ -70,7 +70,8 @@ def endpoints_of(invocation: Invocation) -> list[str]:
 
 def health(invocation: Invocation) -> None:
     """Check all endpoints concurrently and print the results in order of completion."""
-    output, endpoints = invocation.output, endpoints_of(invocation)
+    output = invocation.output
+    endpoints = endpoints_of(invocation)
     if output.format_name == "protobuf":
         raise output.unsupported_format_error()
     _ = invocation.security  # prompts for the password before the threads start
@@ -105,7 +106,8 @@ def health(invocation: Invocation) -> None:
 
 def _check_health(invocation: Invocation, endpoint: str) -> _Health:
     """Read a key through one endpoint, then check for active alarms."""
-    begin_ns, error = time.monotonic_ns(), ""
+    begin_ns = time.monotonic_ns()
+    error = ""
     try:
         client = invocation.client_for([endpoint] if endpoint else ["-"])
         try:
@@ -143,7 +145,8 @@ def _health_fields(found: list[_Health]) -> Lines:
 
 def status(invocation: Invocation) -> None:
     """Print the status of each endpoint."""
-    found, failure = list[tuple[str, StatusResponse]](), ""
+    found = list[tuple[str, StatusResponse]]()
+    failure = ""
     output = invocation.output
     for endpoint in endpoints_of(invocation):
         try:
@@ -211,8 +214,10 @@ def _status_fields(found: list[tuple[str, StatusResponse]]) -> Lines:
 
 def hashkv(invocation: Invocation) -> None:
     """Print the hash of each endpoint's key-value history."""
-    found, failure = list[tuple[str, HashKVResponse]](), ""
-    output, request = invocation.output, HashKVRequest(revision=invocation.options.number("rev"))
+    found = list[tuple[str, HashKVResponse]]()
+    failure = ""
+    output = invocation.output
+    request = HashKVRequest(revision=invocation.options.number("rev"))
     for endpoint in endpoints_of(invocation):
         try:
             client = invocation.client_for([endpoint] if endpoint else ["-"])

@@ -13,7 +13,8 @@ from etcdpy.pb.messages import Message
 from etcdpy.pb.messages.kv import Response
 from etcdpy.pb.messages.maintenance import AlarmMember, AlarmRequest, AlarmResponse
 
-_GET, _DEACTIVATE = 0, 2
+_GET = 0
+_DEACTIVATE = 2
 
 
 def list_alarms(invocation: Invocation) -> None:
@@ -26,7 +27,8 @@ def list_alarms(invocation: Invocation) -> None:
 def disarm(invocation: Invocation) -> None:
     """Disarm all alarms and print them."""
     invocation.require_arguments(0, 0, "alarm disarm command accepts no arguments")
-    client, ended = invocation.client, list[AlarmMember]()
+    client = invocation.client
+    ended = list[AlarmMember]()
     last: Message = Message()
     found = client.call("Maintenance/Alarm", AlarmRequest(action=_GET), AlarmResponse)
     for alarm in found.alarms:

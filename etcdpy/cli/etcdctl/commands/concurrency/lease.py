@@ -79,12 +79,14 @@ def time(invocation: Invocation) -> None:
     (text,) = invocation.require_arguments(
         1, 1, "lease timetolive command needs lease ID as argument"
     )
-    lease, has_keys = _id_of(text), invocation.options.is_on("keys")
+    lease = _id_of(text)
+    has_keys = invocation.options.is_on("keys")
     request = LeaseTimeToLiveRequest(ID=lease, keys=has_keys)
     response = _call_without_default_timeout(
         invocation, "Lease/LeaseTimeToLive", request, LeaseTimeToLiveResponse
     )
-    granted, left = response.grantedTTL, response.TTL
+    granted = response.grantedTTL
+    left = response.TTL
     if left <= 0 and granted == 0:
         simple = b"lease %016x already expired" % lease
     else:
@@ -118,7 +120,8 @@ def keep_alive(invocation: Invocation) -> None:
     (text,) = invocation.require_arguments(
         1, 1, "lease keep-alive command needs lease ID as argument"
     )
-    lease, is_once = _id_of(text), invocation.options.is_on("once")
+    lease = _id_of(text)
+    is_once = invocation.options.is_on("once")
     client = invocation.client
     deadline_s = (
         clock.monotonic() + invocation.timeout_s if is_once and has_timeout(invocation) else None

@@ -114,7 +114,8 @@ def _acquired(
 
     With a deadline, `--command-timeout` limits each request, so that an outage also ends the wait.
     """
-    client, has_deadline = invocation.client, deadline_s is not None
+    client = invocation.client
+    has_deadline = deadline_s is not None
     with closing(Session(_another_client(invocation), ttl_s, has_deadline=has_deadline)) as session:
         key = contention.key_of(name, session.lease_id)
         client.transport.cancellation = session.wakeup
@@ -280,7 +281,9 @@ def _observe_until_signal(invocation: Invocation, name: bytes) -> None:
 
 def _observe(invocation: Invocation, name: bytes) -> None:
     """Print each new leader."""
-    client, shown, request = invocation.client, None, contention.owner_request(name)
+    client = invocation.client
+    shown = None
+    request = contention.owner_request(name)
     while True:
         response = client.call("KV/Range", request.encode(), RangeResponse, has_deadline=False)
         leader: KeyValue | None = response.kvs[0] if response.kvs else None

@@ -40,7 +40,8 @@ class Session:
     def __init__(self, client: Client, ttl_s: int, *, has_deadline: bool = False) -> None:
         """Grant the lease; `client` belongs to the session from now on. Raises: CtlError."""
         channel = client.connect()
-        sent_s, request = monotonic(), LeaseGrantRequest(TTL=ttl_s)
+        sent_s = monotonic()
+        request = LeaseGrantRequest(TTL=ttl_s)
         # If a retry grants a second lease, the unused lease simply expires.
         lease = client.call(
             "Lease/LeaseGrant",

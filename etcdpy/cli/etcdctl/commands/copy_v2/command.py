@@ -36,18 +36,21 @@ _UNPROTECTED: Final = (
 def copy_v2(invocation: Invocation) -> None:
     """Copy a v2 key or directory into v3 keys."""
     (typed,) = invocation.require_arguments(1, 1, "copy-v2 needs a v2 prefix; use / for all keys")
-    options, output = invocation.options, invocation.output
+    options = invocation.options
+    output = invocation.output
     if output.format_name not in ("simple", "json", "text-json"):
         raise output.unsupported_format_error()
     is_dry_run = options.is_on("dry-run")
     report = Report(is_json=output.format_name != "simple", is_dry_run=is_dry_run)
-    path, source = posixpath.normpath("/" + typed.strip("/")), _source_of(invocation)
+    path = posixpath.normpath("/" + typed.strip("/"))
+    source = _source_of(invocation)
     client = invocation.client
     client.connect()
     if source.client.login and source.has_auth():
         report.warn(_UNPROTECTED)
     with source.subtree(path, source.find_inherited_expiry(path, report.warn)) as nodes:
-        clock, root = ServerClock(), next(nodes)
+        clock = ServerClock()
+        root = next(nodes)
         dest_prefix = options.text("dest-prefix") if "dest-prefix" in options.given else None
         destination = _destination_of(root, dest_prefix)
         leases = Leases(client, clock, destination)
@@ -69,7 +72,8 @@ def copy_v2(invocation: Invocation) -> None:
 
 def _source_of(invocation: Invocation) -> Source:
     """Return the v2 API that the flags describe. Raises: CtlError."""
-    options, security = invocation.options, invocation.security
+    options = invocation.options
+    security = invocation.security
     others = options.text("v2-endpoints")
     texts = [text.strip() for text in (others.split(",") if others else invocation.endpoints)]
     parse = partial(Endpoint.parse, has_tls=security.has_tls)

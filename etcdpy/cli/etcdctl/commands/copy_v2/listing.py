@@ -77,8 +77,10 @@ def _read_node(tokens: "_Tokens", inherited: Expiry | None) -> Node:
             break
     else:
         tokens.take("[")
-    key, value = fields.get("key", "/"), fields.get("value", "")
-    expiration, ttl_s = fields.get("expiration", ""), fields.get("ttl", 0)
+    key = fields.get("key", "/")
+    value = fields.get("value", "")
+    expiration = fields.get("expiration", "")
+    ttl_s = fields.get("ttl", 0)
     if not (type(key) is type(value) is type(expiration) is str and type(ttl_s) is int):
         raise ValueError("a node has a field of the wrong type")
     own = Expiry(datetime.fromisoformat(expiration).timestamp(), ttl_s) if expiration else None
@@ -153,4 +155,5 @@ class _Tokens:
         more = self._file.read(max(_READ_CHARS, len(rest)))
         if not more:
             raise ValueError("it is truncated or not JSON")
-        self._text, self._at = rest + more, 0
+        self._text = rest + more
+        self._at = 0

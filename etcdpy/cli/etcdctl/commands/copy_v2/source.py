@@ -131,7 +131,8 @@ def _outage_of(failures: Sequence[Failure], path: str) -> CtlError:
 def _error_of(response: Response, path: str) -> CtlError:
     """Return the error that a response reports."""
     status = response.status
-    code, message = None, f"HTTP status {status}"
+    code = None
+    message = f"HTTP status {status}"
     with suppress(ValueError, LookupError, TypeError):
         body = json.loads(response.body)
         message, code = printable(str(body["message"])), body["errorCode"]

@@ -133,7 +133,8 @@ class Writer:
         for item in items:
             if item.end_s is not None:
                 self._leases.grant(item.end_s)
-            compare, put = Compare(item.key), PutRequest(item.key, item.value)
+            compare = Compare(item.key)
+            put = PutRequest(item.key, item.value)
             compare.target = requests.TARGET_MOD
             compare.number = stored[item.key].mod_revision if item.key in stored else 0
             put.lease = self._leases.id_for(item.end_s)

@@ -140,11 +140,13 @@ def write_changes(client: Client, changes: Iterable[Change], counts: ChangeCount
 
 def batches(changes: Iterable[Change], limits: BatchLimits) -> Iterator[list[Change]]:
     """Split changes into batches that each fit in one transaction."""
-    batch, size = list[Change](), 0
+    batch = list[Change]()
+    size = 0
     for change in changes:
         if batch and (len(batch) >= limits.count_max or size + change.size > limits.bytes_max):
             yield batch
-            batch, size = [], 0
+            batch = []
+            size = 0
         batch.append(change)
         size += change.size
     if batch:

@@ -120,7 +120,8 @@ def _ttls_of(section: Tree, pairs: dict[bytes, bytes]) -> dict[bytes, int]:
         raise DocumentError("`ttls` must be a mapping of keys to seconds")
     ttls = dict[bytes, int]()
     for name, text in section.items():
-        key, seconds = _bytes_of(name, name), _bytes_of(text, name)
+        key = _bytes_of(name, name)
+        seconds = _bytes_of(text, name)
         if key not in pairs:
             raise DocumentError(f"{printable(name)} is under `ttls:`, but not under `keys:`")
         if not re.fullmatch(rb"[1-9]\d{0,9}", seconds) or int(seconds) > _TTL_S_MAX:
@@ -150,7 +151,8 @@ def _decode(data: bytes) -> str:
     elif data[:2].count(0) == 1:  # UTF-16 without a BOM: the first character is ASCII
         encoding = "utf-16-le" if data[1] == 0 else "utf-16-be"
     else:
-        encoding, data = "utf-8", data.removeprefix(BOM_UTF8)
+        encoding = "utf-8"
+        data = data.removeprefix(BOM_UTF8)
     try:
         return data.decode(encoding)
     except UnicodeDecodeError as error:

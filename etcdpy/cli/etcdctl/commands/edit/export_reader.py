@@ -41,7 +41,9 @@ class ReprefixedPairs:
     """A re-iterable view of pairs that replaces the prefix of each key."""
 
     def __init__(self, pairs: Iterable[Pair], old_length: int, prefix: bytes) -> None:
-        self._pairs, self._old_length, self._prefix = pairs, old_length, prefix
+        self._pairs = pairs
+        self._old_length = old_length
+        self._prefix = prefix
 
     def __iter__(self) -> Iterator[Pair]:
         for key, value in self._pairs:

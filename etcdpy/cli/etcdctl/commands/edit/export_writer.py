@@ -131,7 +131,8 @@ def _json_members(name: str, pairs: Pairs) -> Iterator[str]:
     comma = ""
     for kv in pairs:
         yield line + comma
-        line, comma = f"  {_key(kv.key)}: {_value(kv.value)}", ","
+        line = f"  {_key(kv.key)}: {_value(kv.value)}"
+        comma = ","
     yield line
 
 

@@ -69,11 +69,9 @@ def import_file(invocation: Invocation) -> None:
             )
         wanted = ReprefixedPairs(wanted, len(prefix), dest_prefix)
         prefix = dest_prefix
-    client, counts, is_dry_run = (
-        invocation.client,
-        ChangeCounts(),
-        invocation.options.is_on("dry-run"),
-    )
+    client = invocation.client
+    counts = ChangeCounts()
+    is_dry_run = invocation.options.is_on("dry-run")
     changes = _changes_to(client, wanted, counts)
     if invocation.options.is_on("prune"):
         if prefix is None:
@@ -125,11 +123,13 @@ def _changes_to(client: Client, wanted: Iterable[Pair], counts: ChangeCounts) ->
 
 def _batches(wanted: Iterable[Pair]) -> Iterator[list[Pair]]:
     """Split pairs into batches to read, assuming that the stored values have similar sizes."""
-    batch, size = list[Pair](), 0
+    batch = list[Pair]()
+    size = 0
     for pair in wanted:
         if batch and (len(batch) == BATCH_MAX or size > BATCH_BYTES_MAX):
             yield batch
-            batch, size = [], 0
+            batch = []
+            size = 0
         batch.append(pair)
         size += len(pair.key) + len(pair.value)
     if batch:
@@ -175,7 +175,8 @@ def restore(invocation: Invocation) -> None:
     revision = invocation.options.number("rev")
     if revision <= 0:
         raise ArgumentsError("restore needs --rev, the revision to revert to, or --from")
-    client, counts = invocation.client, ChangeCounts()
+    client = invocation.client
+    counts = ChangeCounts()
     if prefix.endswith(b"/*") and not any(
         KeyRange.of_prefix(client, prefix, at).count for at in (revision, 0)
     ):

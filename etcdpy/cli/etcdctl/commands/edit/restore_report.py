@@ -118,7 +118,8 @@ class Report:
 
     def ask(self) -> None:
         """Ask a user at a terminal to confirm the diff. Raises: CtlError if the user declines."""
-        planned, is_asked = self._to_add + self._to_change, self.will_ask
+        planned = self._to_add + self._to_change
+        is_asked = self.will_ask
         self.will_ask = False  # keys that are skipped later are all listed
         removals = f" and deletes {self._to_remove} newer keys" if self._to_remove else ""
         sys.stdout.flush()

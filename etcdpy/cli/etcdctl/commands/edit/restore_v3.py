@@ -30,10 +30,12 @@ from etcdpy.server.restore.continuous.extracting import Found, V3Key, open_v3
 
 def restore_from(invocation: Invocation, prefix: bytes) -> None:
     """Show the diff between the cluster and the source, and apply it. Raises: CtlError."""
-    source, output = source_of(invocation.options), invocation.output
+    source = source_of(invocation.options)
+    output = invocation.output
     if output.format_name != "simple":
         raise output.unsupported_format_error()
-    client, report = invocation.client, Report(invocation.options)
+    client = invocation.client
+    report = Report(invocation.options)
     stem = prefix.removesuffix(b"*")  # as `top` prints a prefix
     KeyRange.of_prefix(client, stem)  # a wrong endpoint or password fails before the download
     with reading_source(), open_v3(source, stem or b"\0", prefix_end(stem)) as found:
@@ -63,7 +65,8 @@ class _Restore:
         self, wanted: Iterable[V3Key], stored: Iterator[KeyValue], found: Found[V3Key]
     ) -> None:
         """Decide about each key of the source. The keys of both sides are sorted."""
-        report, kv = self._report, next(stored, None)
+        report = self._report
+        kv = next(stored, None)
         for one in wanted:
             while kv and kv.key < one.key:
                 kv = next(stored, None)

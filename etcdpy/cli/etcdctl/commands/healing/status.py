@@ -69,7 +69,8 @@ def status(invocation: Invocation) -> int:
 
 def _fetch(invocation: Invocation) -> Document:
     """Raises: CtlError."""
-    client, is_v2_required = invocation.client, bool(invocation.options.text("v2-user"))
+    client = invocation.client
+    is_v2_required = bool(invocation.options.text("v2-user"))
     source = ReportSource(client, invocation.v2_login, is_v2_required=is_v2_required)
     try:
         source.connect()
@@ -88,12 +89,14 @@ def _fetch(invocation: Invocation) -> Document:
 
 def _explain_endpoints(invocation: Invocation) -> None:
     """Print the reasons of processes that serve only their probes, such as one without data."""
-    endpoints, security = [one.strip() for one in invocation.endpoints], invocation.security
+    endpoints = [one.strip() for one in invocation.endpoints]
+    security = invocation.security
     was_reached = invocation.client.was_reached
 
     def explain(endpoint: str) -> tuple[str, str]:
         """Return the reason that the client has printed already, or else the one to print."""
-        tls, has_tls = security.tls, security.has_tls
+        tls = security.tls
+        has_tls = security.has_tls
         if not was_reached and (printed := find_condition(endpoint, tls, has_tls=has_tls)):
             return printed, ""
         return "", find_unready_reason(endpoint, tls, has_tls=has_tls)
@@ -157,7 +160,8 @@ def _describe_build(member: Document) -> str:
 
 def _describe_alarm(alarm: Document, members: list[Document]) -> str:
     """Add the member's name, and its ID in decimal, which is how etcd lists alarms."""
-    line, member_id = describe_alarm(alarm), text_of(alarm, "member_id")
+    line = describe_alarm(alarm)
+    member_id = text_of(alarm, "member_id")
     if alarm.get("cause") or not re.fullmatch("[0-9a-f]{1,16}", member_id):
         return line
     names = [text_of(member, "name") for member in members if member.get("id") == member_id]
@@ -166,7 +170,8 @@ def _describe_alarm(alarm: Document, members: list[Document]) -> str:
 
 
 def _describe_joiner(joiner: Document) -> str:
-    name, url = text_of(joiner, "name"), text_of(joiner, "peer_url")
+    name = text_of(joiner, "name")
+    url = text_of(joiner, "peer_url")
     return (
         f"{f'{name} at {url}' if url else 'A machine'} waits to join: {text_of(joiner, 'reason')}"
     )

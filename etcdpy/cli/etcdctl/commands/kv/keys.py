@@ -76,7 +76,8 @@ def get(invocation: Invocation) -> None:
 
 def _responses(invocation: Invocation, request: RangeRequest) -> Iterable[RangeResponse]:
     """Return the range in pages if the output allows it, or as one response. Raises: CallError."""
-    options, format_name = invocation.options, invocation.output.format_name
+    options = invocation.options
+    format_name = invocation.output.format_name
     # `--tree` looks past the end of a page with an unfiltered Range request. With `--stream` or a
     # filter, that request could return different keys, so the whole range is read at once.
     needs_single_response = format_name not in _INCREMENTAL or (
@@ -101,7 +102,8 @@ def _is_by_key(request: RangeRequest) -> bool:
 
 def _display(invocation: Invocation, request: RangeRequest) -> Callable[[RangeResponse], None]:
     """Return the function that prints each response."""
-    options, output = invocation.options, invocation.output
+    options = invocation.options
+    output = invocation.output
     if options.is_on("raw"):
         return lambda response: output.write_raw(kv.value for kv in response.kvs)
     if options.is_on("print-value-only"):
@@ -198,7 +200,8 @@ def range_request(arguments: list[str], options: Options) -> RangeRequest:
     key, end = interval(arguments, options)
     request = RangeRequest(key, end)
     request.serializable = is_serializable(options)
-    order, target = options.text("order").upper(), options.text("sort-by").upper()
+    order = options.text("order").upper()
+    target = options.text("sort-by").upper()
     if order not in _ORDERS:
         raise CtlError(f"bad sort order {options.text('order')}", BAD_FEATURE)
     if target not in _TARGETS:
@@ -273,7 +276,8 @@ def delete_request(arguments: list[str], options: Options) -> DeleteRangeRequest
 
 def interval(arguments: list[str], options: Options) -> tuple[bytes, bytes]:
     """Return the `key` and `range_end` that the arguments select. Raises: ArgumentsError."""
-    is_prefix, is_from = options.is_on("prefix"), options.is_on("from-key")
+    is_prefix = options.is_on("prefix")
+    is_from = options.is_on("from-key")
     if is_prefix and is_from:
         raise ArgumentsError(
             "`--prefix` and `--from-key` cannot be set at the same time, choose one"

@@ -32,7 +32,8 @@ def mirror(invocation: Invocation) -> None:
         1, 1, "make-mirror takes one destination argument"
     )
     options = invocation.options
-    prefix, dest_prefix = options.text("prefix"), options.text("dest-prefix")
+    prefix = options.text("prefix")
+    dest_prefix = options.text("dest-prefix")
     if dest_prefix and options.is_on("no-dest-prefix"):
         raise ArgumentsError(
             "`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, choose one"

@@ -21,7 +21,8 @@ def parts(invocation: Invocation, request: RangeRequest) -> Iterator[RangeRespon
 
 def merge(responses: Iterable[RangeResponse]) -> RangeResponse:
     """Return the one response that Range would have sent in place of these parts."""
-    whole, kvs = RangeResponse(), list[KeyValue]()
+    whole = RangeResponse()
+    kvs = list[KeyValue]()
     for part in responses:
         kvs += part.kvs
         vars(whole).update(vars(part))

@@ -31,7 +31,8 @@ _UNCONFIRMED_MAX: Final = 100
 
 def delete(invocation: Invocation, request: DeleteRangeRequest) -> DeleteRangeResponse | None:
     """Delete keys with the requested safeguards; return None for a dry run. Raises: CtlError."""
-    client, options = invocation.client, invocation.options
+    client = invocation.client
+    options = invocation.options
     if options.is_on("dry-run"):
         _show(invocation, KeyRange(client, request.key, request.range_end))
         return None
@@ -94,10 +95,12 @@ def _delete_unchanged(
 ) -> DeleteRangeResponse:
     """Delete the range unless a key was created or modified after `revision`. Raises: CtlError."""
     compare = Compare(request.key, request.range_end)
-    compare.target, compare.result = requests.TARGET_MOD, requests.LESS
+    compare.target = requests.TARGET_MOD
+    compare.result = requests.LESS
     compare.number = revision + 1
     txn = TxnRequest()
-    txn.compare, txn.success = [compare], [request]
+    txn.compare = [compare]
+    txn.success = [request]
     response = client.call("KV/Txn", txn.encode(), TxnResponse)
     if response.succeeded:
         (done,) = response.responses
@@ -105,6 +108,8 @@ def _delete_unchanged(
         done.response_delete_range.header = response.header
         return done.response_delete_range
     query = RangeRequest(request.key, request.range_end)
-    query.min_mod_revision, query.limit, query.keys_only = revision + 1, 1, True
+    query.min_mod_revision = revision + 1
+    query.limit = 1
+    query.keys_only = True
     changed = fetch_range(client, query).kvs
     raise ConflictError(changed[0].key if changed else request.key)

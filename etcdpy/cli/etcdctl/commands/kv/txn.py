@@ -51,7 +51,8 @@ _LAST_PART: Final = "failure requests"
 def txn(invocation: Invocation) -> None:
     """Run the transaction given on stdin."""
     invocation.require_arguments(0, 0, "txn command does not accept argument")
-    request, is_interactive = TxnRequest(), invocation.options.is_on("interactive")
+    request = TxnRequest()
+    is_interactive = invocation.options.is_on("interactive")
     given = _read_lines()
     _prompt(is_interactive, "compares:")
     request.compare = [_compare_of(line) for line in _read_part(given, "comparisons")]

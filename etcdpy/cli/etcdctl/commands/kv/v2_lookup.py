@@ -63,7 +63,8 @@ def _get(invocation: Invocation, path: str, login: bytes = b"") -> Response | No
 
     Another endpoint may never have received the password, so it must not get `login`.
     """
-    security, current = invocation.security, invocation.client.transport.balancer.current
+    security = invocation.security
+    current = invocation.client.transport.balancer.current
     try:
         server = Server.of(Endpoint.parse(current, has_tls=security.has_tls), security.tls)
         request = HttpRequest("GET", f"/v2/keys/{escape(path, '/')}", login=login)

@@ -76,7 +76,8 @@ class WatchArguments:
 
 def watch(invocation: Invocation) -> None:
     """Print events as they arrive."""
-    is_interactive, name = invocation.options.is_on("interactive"), invocation.options.text("state")
+    is_interactive = invocation.options.is_on("interactive")
+    name = invocation.options.text("state")
     if is_interactive and name:
         raise ArgumentsError("`--state` cannot be combined with `--interactive`")
     watches = (
@@ -215,7 +216,8 @@ def _arguments_of(
     command = list(words[words.index("--") + 1 :]) if "--" in words else []
     if "--" in words and not command:
         raise ArgumentsError("bad number of arguments (found separator --, but no commands)")
-    key, end = variables.get(_KEY, ""), variables.get(_RANGE_END, "")
+    key = variables.get(_KEY, "")
+    end = variables.get(_RANGE_END, "")
     if key:
         if keys:
             raise ArgumentsError("bad number of arguments (found conflicting environment key)")

@@ -88,8 +88,10 @@ def _keys(command: Command, options: Options, current: str) -> Iterator[str]:
 def _names(client: Client, typed: bytes) -> Iterator[bytes]:
     """Yield the completions of `typed`, each up to the next slash. Raises: CallError."""
     request = RangeRequest(typed or b"\0", prefix_end(typed))
-    request.keys_only, request.limit = True, _PAGE
-    end_s, last = time.monotonic() + _TIMEOUT_S, b""
+    request.keys_only = True
+    request.limit = _PAGE
+    end_s = time.monotonic() + _TIMEOUT_S
+    last = b""
     while time.monotonic() < end_s:
         response = fetch_range(client, request)
         for kv in response.kvs:

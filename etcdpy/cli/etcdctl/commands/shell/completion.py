@@ -44,10 +44,8 @@ _ETCDCTL: Final = Program(
 
 def write(invocation: Invocation, program: Program = _ETCDCTL) -> None:
     """Print the completion script for the shell that the subcommand names."""
-    has_descriptions, shell = (
-        not invocation.options.is_on("no-descriptions"),
-        invocation.command.last_word,
-    )
+    has_descriptions = not invocation.options.is_on("no-descriptions")
+    shell = invocation.command.last_word
     if program is _ETCDCTL and shell != "powershell":
         from etcdpy.cli.etcdctl.commands.shell import dynamic_scripts
 

@@ -47,7 +47,8 @@ class FrozenFiles(ReadOnlyFiles):
         Raises: OSError; FatalError if the end of the log is damaged.
         """
         self._release()
-        live, format_path = self._live, join(store.path, FORMAT_NAME)
+        live = self._live
+        format_path = join(store.path, FORMAT_NAME)
         durable = read_durable_end(live, store.wal_path, store.store_id).position
         end_path = join(store.wal_path, END_NAME)
         with suppress(FileNotFoundError):

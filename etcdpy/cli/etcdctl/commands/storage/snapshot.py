@@ -84,7 +84,8 @@ def _save_to_stdout(invocation: Invocation) -> None:
 def _copy(invocation: Invocation, file: int) -> V2Content:
     """Stream the server's snapshot to a file descriptor. Raises: CallError, OSError."""
     metadata = v2_metadata(*map(os.fsencode, invocation.v2_login))
-    progress, content = Progress(size_text), None
+    progress = Progress(size_text)
+    content = None
     for data in stream_responses(invocation, "Maintenance/Snapshot", b"", metadata=metadata):
         part = SnapshotResponse.read(data)
         if content is None:
@@ -180,7 +181,8 @@ def restore_data_dir(invocation: Invocation) -> None:
     """Create an etcdpy data directory from a snapshot file."""
     (name,) = invocation.require_arguments(1, 1, "snapshot restore requires exactly one argument")
     options = invocation.options
-    is_bumped, is_marked = options.number("bump-revision") > 0, options.is_on("mark-compacted")
+    is_bumped = options.number("bump-revision") > 0
+    is_marked = options.is_on("mark-compacted")
     if is_bumped != is_marked:
         raise ArgumentsError("--mark-compacted required if --revision-bump > 0")
     if "initial-memory-map-size" in options.given:

@@ -41,7 +41,8 @@ class _Hash(NamedTuple):
 def hashkv(invocation: Invocation) -> None:
     """Print the checksum of the history up to `--rev`."""
     (name,) = invocation.require_arguments(1, 1, "hashkv requires exactly one argument")
-    output, revision = invocation.output, invocation.options.number("rev")
+    output = invocation.output
+    revision = invocation.options.number("rev")
     if revision < 0:
         raise ArgumentsError(f"--rev must not be negative, got {revision}")
     try:
@@ -69,7 +70,8 @@ def hash_file(path: Path, revision: int) -> _Hash:
     Raises: V3Error, or any of `INVALID_SNAPSHOT_ERRORS`.
     """
     with BoltFile(path) as file:
-        compacted, last = compact_revision(file), max(last_revision(file), FIRST_REVISION)
+        compacted = compact_revision(file)
+        last = max(last_revision(file), FIRST_REVISION)
         revision = revision or last
         if revision > last:
             raise V3Error(FUTURE_REVISION)

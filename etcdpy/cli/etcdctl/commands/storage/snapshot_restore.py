@@ -24,7 +24,8 @@ def restore(backup: Path, options: Options) -> None:
         backup.open("rb").close()
     except OSError as error:
         raise CtlError(f"open {backup}: {reason_of(error)}") from None
-    name, wal_dir = options.text("name"), options.text("wal-dir")
+    name = options.text("name")
+    wal_dir = options.text("wal-dir")
     data_dir = options.text("data-dir") or f"{name}.etcd"
     # Reject an existing WAL directory only if there is no data directory. An interrupted restore
     # leaves both, and `restore` then checks that the WAL belongs to that data directory.
@@ -56,7 +57,8 @@ def restore(backup: Path, options: Options) -> None:
 @contextmanager
 def _logging_to_stderr() -> Iterator[None]:
     """Show the restore's log lines on stderr, as etcdutl does."""
-    log, handler = logging.getLogger("etcdpy.snapshot"), logging.StreamHandler(sys.stderr)
+    log = logging.getLogger("etcdpy.snapshot")
+    handler = logging.StreamHandler(sys.stderr)
     handler.setFormatter(CapnslogFormatter())
     log.addHandler(handler)
     log.setLevel(logging.INFO)

@@ -35,7 +35,8 @@ _DIRECTORIES: Final = {"keys": KEYS_ROOT, "users": USERS, "roles": ROLES}
 def check(invocation: Invocation) -> None:
     """Fail if the v2 store holds anything but the cluster's members."""
     options = invocation.options
-    path, wal_path = options.text("data-dir"), options.text("wal-dir")
+    path = options.text("data-dir")
+    wal_path = options.text("wal-dir")
     with stopped(path, wal_path, lock_timeout_s(options)) as data_dir:
         tree = _load(data_dir)
     found = [

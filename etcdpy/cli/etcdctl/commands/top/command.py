@@ -27,12 +27,15 @@ _JSON_FORMATS: Final = ("json", "jsonl")
 def top(invocation: Invocation) -> None:
     """Show the members, and the busiest clients and prefixes."""
     invocation.require_arguments(0, 0, "top takes no arguments")
-    settings, output, options = _read_settings(invocation), invocation.output, invocation.options
+    settings = _read_settings(invocation)
+    output = invocation.output
+    options = invocation.options
     if output.format_name not in _TEXT_FORMATS + _JSON_FORMATS:
         raise output.unsupported_format_error()
     since_ms, until_ms = period.read_limits(invocation)
     client = invocation.client
-    login, is_v2_required = invocation.v2_login, bool(options.text("v2-user"))
+    login = invocation.v2_login
+    is_v2_required = bool(options.text("v2-user"))
     source = ReportSource(client, login, is_v2_required=is_v2_required)
     is_live = output.format_name == "simple" and "count" not in options.given
     try:
@@ -54,7 +57,8 @@ def top(invocation: Invocation) -> None:
 
 def _read_settings(invocation: Invocation) -> Settings:
     options = invocation.options
-    rows_max, sort = options.number("limit"), options.text("sort")
+    rows_max = options.number("limit")
+    sort = options.text("sort")
     interval_s = options.number("interval") / NS_PER_S
     if not 1 <= rows_max <= ROWS_MAX:
         raise ArgumentsError(f"--limit must be from 1 to {ROWS_MAX}")
@@ -79,7 +83,8 @@ def _print_period(invocation: Invocation, report: Document, sort: str) -> None:
 
 
 def _print_reports(invocation: Invocation, source: ReportSource, settings: Settings) -> None:
-    options, output = invocation.options, invocation.output
+    options = invocation.options
+    output = invocation.output
     is_once = not options.given.keys() & {"count", "interval"}
     reports_count = 1 if is_once else options.number("count")
     for number in count(1):

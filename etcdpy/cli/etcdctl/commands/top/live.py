@@ -77,7 +77,8 @@ class LiveView:
     def _loop(self, fetcher: ThreadPoolExecutor) -> int | None:
         """Return the signal that ended the session, or None if the user quit."""
         pending: Future[Document] | None = None
-        sort, wakeup = self._sort, self._signals.wakeup
+        sort = self._sort
+        wakeup = self._signals.wakeup
         while (ending := self._handle_signals()) is None:
             if pending is not None and pending.done():
                 self._accept(pending, sort)
@@ -97,7 +98,9 @@ class LiveView:
 
     def _accept(self, fetched: Future[Document], sort: str) -> None:
         try:
-            self._report, self._sort, self._problem = fetched.result(), sort, ""
+            self._report = fetched.result()
+            self._sort = sort
+            self._problem = ""
         except CtlError as error:
             if not is_transient(error):
                 raise

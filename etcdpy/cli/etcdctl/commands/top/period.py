@@ -36,7 +36,8 @@ def read_limits(invocation: Invocation) -> tuple[int, int]:
         return 0, 0
     if options.given.keys() & {"count", "interval"}:
         raise ArgumentsError("--since prints one report, so --count and --interval do not apply")
-    now_ms, until = time.time_ns() // NS_PER_MS, options.text("until")
+    now_ms = time.time_ns() // NS_PER_MS
+    until = options.text("until")
     since_ms = _parse("since", options.text("since"), now_ms)
     until_ms = 0 if until in ("", "now") else _parse("until", until, now_ms)
     first_ms, last_ms = (each if each > 0 else now_ms + each for each in (since_ms, until_ms))
@@ -64,7 +65,8 @@ def _parse(flag: str, text: str, now_ms: int) -> int:
 
 def render(report: Document, sort: str) -> list[str]:
     """Return the lines of a report that has a `period`."""
-    period, deletions = report["period"], rows_of(report, "deletions")
+    period = report["period"]
+    deletions = rows_of(report, "deletions")
     names = {text_of(each, "id"): text_of(each, "name") for each in rows_of(report, "members")}
     lines = [
         f"From {_time(period, 'since_ms')} to {_time(period, 'until_ms')}; "
@@ -94,14 +96,17 @@ def _time(row: Document, name: str) -> str:
 
 
 def _cells(deletion: Document) -> list[str]:
-    client, address = deletion.get("client"), text_of(deletion, "address")
+    client = deletion.get("client")
+    address = text_of(deletion, "address")
     name = text_of(client, "name") if isinstance(client, dict) else "-"
-    key, range_end = text_of(deletion, "key"), text_of(deletion, "range_end")
+    key = text_of(deletion, "key")
+    range_end = text_of(deletion, "range_end")
     if deletion.get("is_prefix"):
         keys = f"{key}*"
     else:
         keys = f"from {key}" if range_end == "\\x00" else f"[{key}, {range_end})"
-    span, before = "-", "-"
+    span = "-"
+    before = "-"
     if first := find_number(deletion, "first"):
         span = "..".join(dict.fromkeys(count_of(deletion, end) for end in ("first", "last")))
         before = f"{'--index' if deletion.get('api') == 'v2' else '--rev'} {round(first) - 1}"

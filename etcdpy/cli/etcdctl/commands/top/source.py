@@ -47,9 +47,12 @@ class ReportSource:
 
     def connect(self) -> None:
         """Log in, or use v2's credentials alone, which need no quorum. Raises: CtlError."""
-        login, request = self._v2_metadata or self._untried, ActivityRequest(limit=1).encode()
+        login = self._v2_metadata or self._untried
+        request = ActivityRequest(limit=1).encode()
         if login and self._client.call_if_login_stalls(ACTIVITY_PATH, request, login) is not None:
-            self._v2_metadata, self._untried, self._uses_v3_login = login, (), False
+            self._v2_metadata = login
+            self._untried = ()
+            self._uses_v3_login = False
             if not self._client.is_quiet:
                 print(_WITHOUT_V3, file=sys.stderr)
         else:
@@ -77,14 +80,16 @@ class ReportSource:
         channel = self._client.transport
         balancer = channel.balancer
         deadline_s = monotonic() + (self._client.timeout_s or 0)
-        logins_count, without_report = 0, set()
+        logins_count = 0
+        without_report = set()
         while True:
             result = self._attempt(request, deadline_s)
             status = result.status
             if status.is_ok:
                 return result.message
             if logins_count < LOGINS_MAX and channel.credentials.expire_on(status.text):
-                logins_count, self._uses_v3_login = logins_count + 1, True
+                logins_count = logins_count + 1
+                self._uses_v3_login = True
                 continue
             if status.code == Code.UNIMPLEMENTED:  # a rolling upgrade may have reached the others
                 if balancer.current in without_report or not balancer.can_fail_over:

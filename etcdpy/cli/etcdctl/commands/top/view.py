@@ -145,7 +145,8 @@ def render_screen(report: Document, sort: str, width: int, height: int) -> list[
     """Return at most `height` lines. Clients and prefixes share what the other tables leave."""
     lines = _overview(report, width)
     lines += _waiting(rows_of(report, "waiting")[: max(1, (height - len(lines)) // 4)], width)
-    clients, prefixes = rows_of(report, "clients"), rows_of(report, "prefixes")
+    clients = rows_of(report, "clients")
+    prefixes = rows_of(report, "prefixes")
     rows_count = max(0, height - len(lines) - 4)  # each table has a blank line and its titles
     clients_count = min(len(clients), max((rows_count + 1) // 2, rows_count - len(prefixes)))
     lines += [Line(), *_table(_CLIENTS, clients[:clients_count], sort, width)]
@@ -161,7 +162,8 @@ def rows_of(report: Document, name: str) -> list[Document]:
 
 def describe_alarm(alarm: Document) -> str:
     """Return the line for an alarm."""
-    title, cause = f"Alarm {text_of(alarm, 'alarm')}", text_of(alarm, "cause")
+    title = f"Alarm {text_of(alarm, 'alarm')}"
+    cause = text_of(alarm, "cause")
     return f"{title}: {cause}" if cause else f"{title} on member {text_of(alarm, 'member_id')}"
 
 
@@ -194,7 +196,8 @@ def _style_of(row: Document) -> Style:
 
 
 def _overview(report: Document, width: int | None) -> list[Line]:
-    totals, backup = report.get("totals"), report.get("backup")
+    totals = report.get("totals")
+    backup = report.get("backup")
     lines = _summary(report, totals if isinstance(totals, dict) else {})
     lines += [Line(describe_alarm(alarm), Style.PROBLEM) for alarm in rows_of(report, "alarms")]
     lines += [Line(text, Style.PROBLEM) for text in advice_of(report)]
@@ -223,7 +226,8 @@ def _summary(report: Document, totals: Document) -> list[Line]:
 
 
 def _backup_line(backup: Document) -> Line:
-    url, error = text_of(backup, "url"), text_of(backup, "error")
+    url = text_of(backup, "url")
+    error = text_of(backup, "error")
     title = f"Backup to {url}" if url else "Backup"
     if error:
         return Line(f"{title}: {error}", Style.PROBLEM)
