@@ -71,7 +71,8 @@ class AsyncWatch:
         Raises: CompactedError; FutureRevisionError; ClientClosedError if the watch or its client
         is closed.
         """
-        deadline_s, state = poll_deadline_s(timeout, monotonic()), self._state
+        deadline_s = poll_deadline_s(timeout, monotonic())
+        state = self._state
         if not state.is_created:
             await self._start()
         while True:

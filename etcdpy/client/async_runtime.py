@@ -72,12 +72,14 @@ class AsyncRuntime:
 
     def new_stream(self) -> ReopenableStream:
         """Return a new reopenable gRPC stream, which the caller must close."""
-        stream, namespace = _ReopenableStream(self._caller.session), self._caller.namespace
+        stream = _ReopenableStream(self._caller.session)
+        namespace = self._caller.namespace
         return stream if namespace is None else namespace.wrap_stream(stream)
 
     def new_watch_stream(self) -> WatchStream:
         """Return a new watch stream, which the caller must close."""
-        stream, namespace = _WatchStream(self._caller.session), self._caller.namespace
+        stream = _WatchStream(self._caller.session)
+        namespace = self._caller.namespace
         return stream if namespace is None else namespace.wrap_watch_stream(stream)
 
     def signal(self) -> Signal:

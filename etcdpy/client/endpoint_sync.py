@@ -35,7 +35,8 @@ class EndpointSync:
         members = await self._runtime.run(list_members(serializable=False), timeout)
         has_tls = self._settings.tls is not None
         given = [Endpoint.parse(text, has_tls=has_tls) for text in self._settings.endpoints]
-        urls, balancer = usable_urls(members, given), self._runtime.balancer
+        urls = usable_urls(members, given)
+        balancer = self._runtime.balancer
         if not urls:
             log.warning("keeping the current endpoints: no member advertises a usable client URL")
         elif set(urls) != set(balancer.listed):
@@ -87,7 +88,8 @@ def usable_urls(members: Iterable[Member], given: Sequence[Endpoint]) -> list[st
     A client that used only TLS never gets a URL without it, nor the other way round. A member with
     the default of `localhost` is reachable only for a client on its own machine.
     """
-    kinds, may_be_local = {one.is_tls for one in given}, any(map(_is_local, given))
+    kinds = {one.is_tls for one in given}
+    may_be_local = any(map(_is_local, given))
     urls = []
     for url in (url for member in members if not member.is_learner for url in member.client_urls):
         with suppress(ValueError):

@@ -93,7 +93,8 @@ def error_of(
     """
     if status == CLOSED:
         return closed_error(may_have_applied=may_have_applied)
-    code, text = _effective_code(status, has_deadline=timeout_s is not None), status.text
+    code = _effective_code(status, has_deadline=timeout_s is not None)
+    text = status.text
     where = ", ".join(endpoints) or "the endpoints"
     within = "in time" if timeout_s is None else f"within {timeout_s:g} s"
     kind: type[RequestError]
@@ -104,11 +105,13 @@ def error_of(
                 f"{where.partition('://')[2]}: "
             )
         state = "is unavailable" if code == Code.UNAVAILABLE else f"was not available {within}"
-        kind, code = exceptions.UnavailableError, Code.UNAVAILABLE
+        kind = exceptions.UnavailableError
+        code = Code.UNAVAILABLE
         text = f"etcd at {where} {state}: {reason}"
         advice = next(advice for part, advice in _CONNECTION_ADVICE.items() if part in reason)
     elif code == Code.DEADLINE_EXCEEDED:
-        kind, code = exceptions.DeadlineExceededError, Code.DEADLINE_EXCEEDED
+        kind = exceptions.DeadlineExceededError
+        code = Code.DEADLINE_EXCEEDED
         text = f"etcd at {where} did not respond {within}"
         advice = "Check the cluster's health, or pass a longer timeout=."
     else:

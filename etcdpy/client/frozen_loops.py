@@ -23,7 +23,8 @@ def is_frozen(loop: asyncio.AbstractEventLoop | None) -> bool:
         return False
     if not type(loop).time.__module__.startswith("asyncio"):
         return False  # freezegun's `real_asyncio`, or a virtual clock that advances when idle
-    first_s, end_s = loop.time(), monotonic() + _TICK_S
+    first_s = loop.time()
+    end_s = monotonic() + _TICK_S
     while loop.time() == first_s and monotonic() <= end_s:
         pass
     return loop.time() == first_s

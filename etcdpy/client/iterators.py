@@ -82,7 +82,8 @@ class Watch:
         Raises: CompactedError; FutureRevisionError; ClientClosedError if the watch or its client
         is closed.
         """
-        deadline_s, state = poll_deadline_s(timeout, monotonic()), self._state
+        deadline_s = poll_deadline_s(timeout, monotonic())
+        state = self._state
         if not self._waiting.acquire(blocking=False):
             raise busy_error()
         try:

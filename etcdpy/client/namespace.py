@@ -165,13 +165,15 @@ def _nested(rules: _Rules) -> Callable[[bytes], bytes]:
 
 def _rewrite(rules: _Rules, message: bytes) -> bytes:
     """Return a message with the rules applied to its fields. Raises: MalformedError."""
-    reader, parts = Reader(message, "message"), []
+    reader = Reader(message, "message")
+    parts = []
     while reader.next():
         tag = tag_of(reader.field, reader.wire_type)
         if reader.wire_type == VARINT:
             parts.append(tag + varint(reader.number("field")))
         elif reader.wire_type == LENGTH_DELIMITED:
-            data, rule = reader.bytes("field"), rules.get(reader.field)
+            data = reader.bytes("field")
+            rule = rules.get(reader.field)
             if (changed := data if rule is None else rule(data)) is not None:
                 parts.append(length_delimited(tag, changed))
         else:

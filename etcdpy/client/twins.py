@@ -47,7 +47,8 @@ def converting(
     update_wrapper(method, twin)
     del vars(method)["__wrapped__"]
     method.__qualname__ = twin.__qualname__.removeprefix("Async")
-    method.__defaults__, method.__kwdefaults__ = twin.__defaults__, twin.__kwdefaults__
+    method.__defaults__ = twin.__defaults__
+    method.__kwdefaults__ = twin.__kwdefaults__
     method.__annotations__ = dict(twin.__annotations__)
     if isinstance(convert, type):
         method.__annotations__["return"] = convert

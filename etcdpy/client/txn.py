@@ -91,7 +91,8 @@ class KeyField(Generic[T]):
     def _compare(self, result: int, operand: object, step: int = 0) -> Compare:
         """etcd has no <= and >=, so these compare with the next integer, `step` away."""
         message = messages.Compare(*self._span)
-        message.result, message.target = result, self._target
+        message.result = result
+        message.target = self._target
         name = f"the operand of {self!r}"
         if self._target == TARGET_VALUE:
             if step:

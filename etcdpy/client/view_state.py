@@ -95,4 +95,6 @@ class ViewState:
         ]
         self.unreported += sorted(events, key=lambda event: event.key)
         with self._mutex.get():
-            self._kvs, self.revision, self._snapshot = kvs, revision, None
+            self._kvs = kvs
+            self.revision = revision
+            self._snapshot = None

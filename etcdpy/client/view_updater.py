@@ -88,7 +88,8 @@ class ViewUpdater:
             return
         if self._is_starting:
             raise RuntimeError("another task is already starting this view; await it only once")
-        self._is_starting, self._on_change = True, on_change
+        self._is_starting = True
+        self._on_change = on_change
         try:
             await self._load(self._timeout_s)
             self._runtime.start(self._update_until_closed, "etcdpy view")
@@ -231,7 +232,8 @@ class ViewUpdater:
 
     async def _receive(self, timeout_s: float) -> FieldValues:
         """Return the next WatchResponse. Raises: Error if the watch has ended or time is up."""
-        stream, endpoints = self._stream, self._runtime.balancer.endpoints
+        stream = self._stream
+        endpoints = self._runtime.balancer.endpoints
         assert stream is not None
         self._check_open()
         try:

@@ -127,7 +127,8 @@ class WatchState:
             self.on_failure(status_of_reason(reason.decode(errors="replace")))
         else:
             events = deque(map(decode_event, fields[numbers.WATCH_RESPONSE_EVENTS]))
-            revision, known = revision_of(fields), min(self.position, self._reached)
+            revision = revision_of(fields)
+            known = min(self.position, self._reached)
             if fields.get(numbers.WATCH_RESPONSE_CREATED) and revision < known:
                 self._doubted = known
             self._reached = max(self._reached, revision)

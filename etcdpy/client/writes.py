@@ -27,7 +27,8 @@ async def put_with_ttl(
     timeout: float | None,
 ) -> PutResult:
     """Write a key with a new lease that is not renewed."""
-    key, value = to_key(key), to_bytes(value, "value")
+    key = to_key(key)
+    value = to_bytes(value, "value")
     end_s = monotonic() + runtime.resolve_timeout_s(timeout)
     lease_id = await _grant(runtime, lease, ttl, timeout)
     try:
@@ -48,7 +49,8 @@ async def put_if_absent(
     timeout: float | None,
 ) -> bool:
     """Create a key. After a lost response, a retry could not tell who had created it."""
-    key, value = to_key(key), to_bytes(value, "value")
+    key = to_key(key)
+    value = to_bytes(value, "value")
     end_s = monotonic() + runtime.resolve_timeout_s(timeout)
     lease_id = to_lease_id(lease) if ttl is None else await _grant(runtime, lease, ttl, timeout)
     create = txn([Key(key).version == 0], [Put(key, value, lease=lease_id)])

@@ -112,13 +112,15 @@ def change_password(user: str, password: str) -> Call[None]:
 
 def grant_role(user: str, role: str) -> Call[None]:
     """Give a user a role."""
-    name, role = _to_text(user, "user"), _to_text(role, "role")
+    name = _to_text(user, "user")
+    role = _to_text(role, "role")
     return _change("UserGrantRole", auth.AuthUserGrantRoleRequest(user=name, role=role))
 
 
 def revoke_role(user: str, role: str) -> Call[None]:
     """Take a role from a user."""
-    name, role = _to_text(user, "user"), _to_text(role, "role")
+    name = _to_text(user, "user")
+    role = _to_text(role, "role")
     return _change("UserRevokeRole", auth.AuthUserRevokeRoleRequest(name=name, role=role))
 
 

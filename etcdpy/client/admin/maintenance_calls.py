@@ -115,7 +115,8 @@ async def disarm(runtime: Runtime, alarm: Alarm | None, timeout: float | None) -
         raise TypeError(f"alarm must be an item of alarms(), got {alarm!r}")
     if alarm is not None and alarm.kind not in _ALARM_KINDS[1:]:
         raise ValueError(f"an alarm's kind is 'NOSPACE' or 'CORRUPT', got {alarm.kind!r}")
-    end_s, ended = monotonic() + runtime.resolve_timeout_s(timeout), []
+    end_s = monotonic() + runtime.resolve_timeout_s(timeout)
+    ended = []
     for one in await runtime.run(alarms(), timeout) if alarm is None else [alarm]:
         request = maintenance.AlarmRequest(
             action=_ALARM_ACTIONS.index("DEACTIVATE"),
@@ -130,7 +131,8 @@ async def disarm(runtime: Runtime, alarm: Alarm | None, timeout: float | None) -
 async def move_leader(runtime: Runtime, member: int | Member, timeout: float | None) -> None:
     """Find the leader among the client's endpoints, because only it accepts the request."""
     request = maintenance.MoveLeaderRequest(targetID=to_member_id(member))
-    end_s, reasons = monotonic() + runtime.resolve_timeout_s(timeout), []
+    end_s = monotonic() + runtime.resolve_timeout_s(timeout)
+    reasons = []
     for endpoint in list(runtime.balancer.endpoints):
         try:
             found = await run_at(

@@ -46,13 +46,15 @@ class _PartFile:
             raise ValueError(f"path must name a regular file, but {str(target)!r} is not one")
         number, name = tempfile.mkstemp(".part", f"{target.name}.", target.parent)
         self._file = os.fdopen(number, "wb")
-        self._path, self._target = Path(name), target
+        self._path = Path(name)
+        self._target = target
         self._digest = hashlib.sha256()
         self._tail = b""  # the last bytes, which are not hashed because they may be the hash
 
     def write(self, blob: bytes) -> None:
         self._file.write(blob)
-        data, size = self._tail + blob, self._digest.digest_size
+        data = self._tail + blob
+        size = self._digest.digest_size
         self._digest.update(data[:-size])
         self._tail = data[-size:]
 
@@ -100,7 +102,8 @@ async def _copy(runtime: Runtime, path: Path, timeout_s: float) -> int:
 
 async def _start(runtime: Runtime, stream: ReopenableStream, timeout_s: float) -> bytes | None:
     """Start the call, logging in again if the token has expired, and return the first message."""
-    retry, end_s = StreamRetry(runtime.credentials), monotonic() + timeout_s
+    retry = StreamRetry(runtime.credentials)
+    end_s = monotonic() + timeout_s
     while True:
         await stream.open(_PATH, runtime.credentials.v2_metadata, end_s)
         stream.send(b"", is_last=True)

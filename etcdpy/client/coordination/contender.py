@@ -196,7 +196,8 @@ class Contender:
         end_s = monotonic() + self._runtime.resolve_timeout_s(timeout)
         turn = self._turn.get()
         with turn.mutex:
-            tenure, occupant = self.tenure, turn.occupant
+            tenure = self.tenure
+            occupant = turn.occupant
             if tenure is None or tenure.is_over:
                 return
             if occupant is not None and not self._may_resign(occupant, block):
@@ -205,7 +206,8 @@ class Contender:
         await self._give_up(tenure, end_s)
 
     def _may_resign(self, occupant: _Occupant, block: _Block | None) -> bool:
-        caller, winner = self._identify(), occupant.block
+        caller = self._identify()
+        winner = occupant.block
         if caller is occupant.owner or (block is not None and block is winner):
             return True
         is_other_block = block is not None and winner is not None and winner.is_open
@@ -223,12 +225,14 @@ class Contender:
         A `generator` may be resumed in another context than the one that has its block, as a
         dependency of FastAPI is.
         """
-        block, occupant = self._find_block(), self._turn.get().occupant
+        block = self._find_block()
+        occupant = self._turn.get().occupant
         if block is None and generator is not None:
             winner = occupant.block if occupant else None
             block = winner if winner and winner.generator is generator else _Block(self)
         if block is not None:
-            block.is_open, block.generator = False, None
+            block.is_open = False
+            block.generator = None
             _blocks.set(tuple(one for one in _blocks.get() if one.is_open))
         await self._exit(self.resign(None, block), error)
 
@@ -281,7 +285,8 @@ class Contender:
 
     async def _enter(self, end_s: float, *, blocking: bool) -> bool:
         """Wait until no other thread or task uses this object; return false at the deadline."""
-        caller, turn = self._identify(), self._turn.get()
+        caller = self._identify()
+        turn = self._turn.get()
         while True:
             self.keeper.check_open()
             with turn.mutex:
@@ -296,7 +301,8 @@ class Contender:
             await wait_for_any(self._runtime, (occupant.left, self.keeper.closed), end_s)
 
     def _identify(self) -> _Caller:
-        callers, runner = _callers.get(), self._runtime.current()
+        callers = _callers.get()
+        runner = self._runtime.current()
         if (caller := next((one for one in callers if one.runner() is runner), None)) is None:
             _callers.set((*callers[-1:], caller := _Caller(ref(runner))))
         return caller
@@ -319,7 +325,8 @@ class Contender:
 
         At the deadline it raises LockTimeoutError, or returns false if `timeout_s` is None.
         """
-        keeper, spec = self.keeper, self.spec
+        keeper = self.keeper
+        spec = self.spec
         lease = await keeper.grant(spec.ttl_s, None)
         attempt = Attempt(keeper, lease, spec.name, spec.slots_count, self._warn_of_foreign)
         try:

@@ -113,7 +113,8 @@ class HeldKeys:
 
     def _find_watchable(self) -> dict[bytes, _Held]:
         """Return the keys that have been held for long enough, and forget those that are lost."""
-        now_s, watchable = monotonic(), {}
+        now_s = monotonic()
+        watchable = {}
         for lease, held in self._held.copy().items():
             if lease.is_lost:
                 self.discard(lease)

@@ -222,7 +222,8 @@ class Keeper:
     async def close(self) -> None:
         """Report earlier losses, mark all leases as lost, release locks, and end the workers."""
         with self._locked():
-            waiting, tickets = self._callbacks.take_waiting(), self._held.tickets()
+            waiting = self._callbacks.take_waiting()
+            tickets = self._held.tickets()
             self.closed.set()
             of_locks = list(self._of_locks)
             self._renewed.clear()
@@ -276,7 +277,8 @@ class Keeper:
                 self._of_locks.discard(lease)
 
     async def _renew_until_idle(self) -> None:
-        renewals, idle_until_s = self._renewals, math.inf
+        renewals = self._renewals
+        idle_until_s = math.inf
         assert renewals is not None
         while True:
             self._renewer.clear()

@@ -95,7 +95,8 @@ class LeaseState:
         with self._mutex:
             is_lost = self.is_lost or ttl_s <= 0
             if not is_lost and sent_s + ttl_s > self.timer.expires_s:
-                self.timer, self.retry_s = LeaseTimer(sent_s, ttl_s), 0.0
+                self.timer = LeaseTimer(sent_s, ttl_s)
+                self.retry_s = 0.0
         if is_lost:
             self.ended.set()
 

@@ -75,7 +75,8 @@ class _Lease:
         return self._granted
 
     async def _start(self) -> Self:
-        keeper, spec = self._keeper, self._spec
+        keeper = self._keeper
+        spec = self._spec
         if self._granted is not None:
             return self
         if spec.ttl_s:

@@ -88,7 +88,8 @@ class Observer:
         return self._unread.popleft()
 
     async def _load(self) -> None:
-        runtime, (key, end) = self._keeper.runtime, self._range
+        runtime = self._keeper.runtime
+        (key, end) = self._range
         request = RangeRequest(key, end).encode()
         response = await runtime.run(Call(RANGE_PATH, request, messages.RangeResponse.read))
         self._candidates = {one.key: _public(one) for one in response.kvs}

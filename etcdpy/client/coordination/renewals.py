@@ -38,7 +38,8 @@ class Renewals:
 
     async def renew(self, leases: Sequence[LeaseState]) -> float:
         """Make one attempt to renew these leases. Return the pause before the next attempt."""
-        stream, end_s = self._stream, max(lease.expires_s for lease in leases)
+        stream = self._stream
+        end_s = max(lease.expires_s for lease in leases)
         was_open, self._is_open = self._is_open, False
         if not was_open:
             await stream.open(KEEP_ALIVE_PATH, (REQUIRE_LEADER,), end_s)

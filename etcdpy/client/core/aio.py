@@ -81,7 +81,8 @@ class AsyncChannel:
     async def close(self, status: Status = CLOSING) -> None:
         """Close all connections permanently; calls in progress end with `status`."""
         self._is_closed = True
-        checks, clients = list(self._checks.values()), list(self._clients.values())
+        checks = list(self._checks.values())
+        clients = list(self._clients.values())
         for check in checks:
             check.cancel()
         for client in clients:
@@ -277,7 +278,8 @@ class AsyncChannel:
         return status
 
     def _make_client(self, endpoint: str) -> Client:
-        options, tls = self._options, self._tls
+        options = self._options
+        tls = self._tls
         if tls is None and Endpoint.parse(endpoint, has_tls=bool(self._has_tls)).is_tls:
             tls = self._system_tls.context
         return Client(

@@ -128,7 +128,8 @@ class AsyncSession:
         """Make a unary call, with the retries that are safe."""
         if error := self.options.find_size_error(message):
             return CallResult(error, is_unprocessed=True)
-        loop, channel = self._bind(), self._channel
+        loop = self._bind()
+        channel = self._channel
         deadline_s = None if timeout_s is None else monotonic() + timeout_s
         credentials = None if path == LOGIN_PATH else self.credentials
         retry = CallRetry(channel.balancer, path, message, credentials, is_idempotent=is_idempotent)
@@ -217,7 +218,8 @@ class AsyncSession:
                     raise RuntimeError(
                         "this client is in use on another event loop; create one for each loop"
                     )
-                self._channel, self._login = self._make_channel(), None
+                self._channel = self._make_channel()
+                self._login = None
             self._loop = loop
         return loop
 

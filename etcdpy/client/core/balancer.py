@@ -75,7 +75,8 @@ class Balancer:
     def select(self, endpoint: str, now_s: float) -> None:
         """Switch to an endpoint that has just responded."""
         self._rotate(endpoint, 0)
-        self.was_reached, self._responded_s = True, now_s
+        self.was_reached = True
+        self._responded_s = now_s
 
     def on_response(self, endpoint: str, now_s: float) -> None:
         """Record a response from an endpoint."""

@@ -101,7 +101,8 @@ class BlockingChannel:
             if pause_s is None:
                 return retry.conclude(response)
             self.sleep_until(earliest(monotonic() + pause_s, deadline_s))
-            now_s, timeout_s = monotonic(), _remaining_s(deadline_s)
+            now_s = monotonic()
+            timeout_s = _remaining_s(deadline_s)
 
     def open(
         self, path: str, *, metadata: Sequence[Field] = (), deadline_s: float | None = None
@@ -166,7 +167,8 @@ class BlockingChannel:
 
     def _is_ready(self, now_s: float) -> bool:
         """Return whether `connect` has nothing to do."""
-        conn, balancer = self._conn, self.balancer
+        conn = self._conn
+        balancer = self.balancer
         if conn is None or self._conns.get(conn) != balancer.endpoints[0]:
             return False
         return not balancer.needs_check(now_s) and conn.is_quiet(now_s)
@@ -196,7 +198,8 @@ class BlockingChannel:
 
     def _poll(self, others: Sequence[int], timeout_s: float | None) -> dict[int, int]:
         """Send, wait and receive once; return the events of the descriptors that were ready."""
-        poller, has_closed = new_poller(), False
+        poller = new_poller()
+        has_closed = False
         for conn in self._conns:
             if conn.failure is not None:
                 has_closed = True
@@ -254,7 +257,8 @@ class BlockingChannel:
                 del attempts[conn]
                 status = conn.failure or (None if check is None else check.status)
                 if conn.connection.can_begin and (status is None or is_alive(status)):
-                    self._conn, self.cause = conn, ""
+                    self._conn = conn
+                    self.cause = ""
                     self.balancer.select(endpoint, monotonic())
                     return None
                 self._failure, self.cause = status or self._failure, conn.cause

@@ -53,7 +53,8 @@ def owner_request(name: bytes, count: int = 1) -> RangeRequest:
 
 def enqueue_request(name: bytes, lease_id: int, value: bytes, count: int = 1) -> bytes:
     """Return the transaction that creates a contender's key unless it exists."""
-    key, request = key_of(name, lease_id), TxnRequest()
+    key = key_of(name, lease_id)
+    request = TxnRequest()
     request.compare = [_created_at(key, 0)]
     request.success = [PutRequest(key, value, lease_id), owner_request(name, count)]
     request.failure = [RangeRequest(key), owner_request(name, count)]
@@ -79,7 +80,8 @@ def turn_request(name: bytes, ticket: Ticket, count: int = 1) -> bytes:
 
     Without that condition, a contender whose lease has expired would take itself for the owner.
     """
-    previous, request = _first_by_age(name, requests.SORT_DESCEND, count), TxnRequest()
+    previous = _first_by_age(name, requests.SORT_DESCEND, count)
+    request = TxnRequest()
     previous.max_create_revision = ticket.revision - 1
     request.compare = [_created_at(ticket.key, ticket.revision)]
     request.success = [previous]
@@ -107,11 +109,14 @@ def describe_foreign(key: bytes) -> str:
 
 def _created_at(key: bytes, revision: int) -> Compare:
     compare = Compare(key)
-    compare.target, compare.number = requests.TARGET_CREATE, revision
+    compare.target = requests.TARGET_CREATE
+    compare.number = revision
     return compare
 
 
 def _first_by_age(name: bytes, order: int, count: int) -> RangeRequest:
     request = RangeRequest(*key_range(name))
-    request.sort_order, request.sort_target, request.limit = order, requests.BY_CREATE, count
+    request.sort_order = order
+    request.sort_target = requests.BY_CREATE
+    request.limit = count
     return request

@@ -178,7 +178,8 @@ class ChannelPool:
         is_idempotent: bool = False,
     ) -> CallResult:
         """Make a unary call, with the retries that are safe."""
-        channels, now_s = self._channels(), monotonic()
+        channels = self._channels()
+        now_s = monotonic()
         channel = self._borrow(channels)
         if channel is None:
             channel = self._wait_for_channel(channels, timeout_s)

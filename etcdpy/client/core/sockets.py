@@ -104,7 +104,8 @@ class SocketConnection:
             self._fail_dial(error)
             return
         # The dial timeout is too short for a resolver that has to try its second name server.
-        self._deadline_s, self.events = now_s + CONNECT_TIMEOUT_S, POLLIN
+        self._deadline_s = now_s + CONNECT_TIMEOUT_S
+        self.events = POLLIN
         self._lookup = (lookup, pipe)
         lookup.notify(pipe.write)
 
@@ -178,12 +179,14 @@ class SocketConnection:
             lookup.forget(pipe.write)
         if self._socket is not None:
             self._socket.close()
-        self._socket, self._is_connected = None, False
+        self._socket = None
+        self._is_connected = False
 
     def _start_dial(self, now_s: float) -> None:
         self._drop_socket()
         family, address = self._addresses[0]
-        self._deadline_s, self.events = now_s + self._options.dial_timeout_s, POLLOUT
+        self._deadline_s = now_s + self._options.dial_timeout_s
+        self.events = POLLOUT
         try:
             self._socket = socket.socket(family)
             self._socket.setblocking(False)

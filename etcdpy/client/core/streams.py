@@ -134,7 +134,8 @@ class Watcher:
 
         Raises: StreamError.
         """
-        channel, is_late = self._channel, False
+        channel = self._channel
+        is_late = False
         while True:
             if error := channel.find_interruption(None):
                 raise StreamError(error)
@@ -159,7 +160,8 @@ class Watcher:
 
         Raises: StreamError.
         """
-        channel, end_s = self._channel, deadline_s
+        channel = self._channel
+        end_s = deadline_s
         channel.sleep_until(earliest(self._reopen_s, deadline_s))
         if monotonic() < self._reopen_s:
             return None
@@ -228,7 +230,8 @@ class LeaseKeeper:
                 self._stream = channel.open(
                     _KEEP_ALIVE_PATH, metadata=(REQUIRE_LEADER,), deadline_s=end_s
                 )
-            stream, sent_s = self._stream, monotonic()
+            stream = self._stream
+            sent_s = monotonic()
             stream.send(self._request)
             response_timeout_s = self.timer.response_timeout_s if self.timer else RESPONSE_TIMEOUT_S
             switch_s = sent_s + response_timeout_s if channel.balancer.can_fail_over else None

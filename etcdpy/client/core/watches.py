@@ -185,7 +185,8 @@ class Watches:
 
     def _request(self, watch_id: int) -> bytes:
         self._uncreated.add(watch_id)
-        revision, request = self.cursors[watch_id].start_revision, self._options[watch_id]
+        revision = self.cursors[watch_id].start_revision
+        request = self._options[watch_id]
         request += number_field(tags.WATCH_CREATE_REQUEST_START_REVISION, revision)
         request += number_field(tags.WATCH_CREATE_REQUEST_WATCH_ID, watch_id)
         return length_delimited(tags.WATCH_REQUEST_CREATE_REQUEST, request)
