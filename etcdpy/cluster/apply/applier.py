@@ -275,7 +275,8 @@ class EntryApplier:
             return
         self._decoded_bytes += len(data) + _COMMAND_BYTES
         if self._decoded_bytes > DECODED_BYTES_MAX:  # duplicates and overwritten entries pile up
-            self._decoded, self._decoded_bytes = {}, 0
+            self._decoded = {}
+            self._decoded_bytes = 0
         else:
             self._decoded[id(data)] = (data, decoded[0], decoded[1])
 
@@ -367,9 +368,13 @@ class EntryApplier:
             machine, command, position, _ = self._in_progress
             self._step_began_s = thread_time()
         elif waiting is not None:  # our own proposal needs no decoding
-            machine, command, position.is_awaited = waiting[0], waiting[1], True
+            machine = waiting[0]
+            command = waiting[1]
+            position.is_awaited = True
         elif decoded is not None:
-            machine, command, position.is_awaited = decoded[1], decoded[2], False
+            machine = decoded[1]
+            command = decoded[2]
+            position.is_awaited = False
         else:
             position.is_awaited = False
             machine, command = self._read(data, position.index)

@@ -68,7 +68,8 @@ class Linearizer:
 
     def expire(self, now_s: float, timeout_cause: Callable[[float], bytes]) -> None:
         """Fail the timed-out reads. `timeout_cause` returns the cause, given a start time."""
-        reads, timeout_s = self._reads, self._timeout_s
+        reads = self._reads
+        timeout_s = self._timeout_s
         while self._counted < len(reads):
             deadline_s, reader = reads[self._counted]
             if deadline_s - timeout_s + SLOW_READ_THRESHOLD_S > now_s:

@@ -95,7 +95,8 @@ class WriteQueue:
         """Queue or reject a write. `deadline` is the client's timeout and the time used."""
         if not self._was_full:  # the first writes of a burst say nothing about the window's effect
             self._measure_last()
-        waiting, applier = self.waiting, self._applier
+        waiting = self.waiting
+        applier = self._applier
         count_max = min(QUEUED_COUNT_MAX, applier.pending_max - applier.pending_count)
         is_full = self.waiting_count >= count_max or self._waiting_bytes > self._bytes_max
         if is_full and waiting.is_long(client, connection):
@@ -142,7 +143,8 @@ class WriteQueue:
     def tick(self) -> None:
         """Reject the writes that cannot wait any longer, and use the room of expired proposals."""
         self.is_active = True
-        applier, now_s = self._applier, self._now_s()
+        applier = self._applier
+        now_s = self._now_s()
         if applier.find_due(now_s + _LATE_S) and not applier.is_entry_in_progress:
             self.late_s = self.late_s[0] if self.late_s else now_s, now_s
             self._late_bytes = applier.proposed_bytes
@@ -163,7 +165,8 @@ class WriteQueue:
             self._dequeue(self.waiting.pop()).reject(EtcdError(RAFT_INTERNAL, cause))
 
     def _release(self) -> None:
-        applier, now_s = self._applier, self._now_s()
+        applier = self._applier
+        now_s = self._now_s()
         while self.waiting_count and (
             applier.proposed_bytes - applier.settled_bytes < self.window.size_bytes
         ):

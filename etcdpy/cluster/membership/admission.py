@@ -54,7 +54,8 @@ def respond_to_claim(claim: Handshake, view: View, bindings: Bindings) -> Report
 
     Raises: PeerConnectionError if the ID belongs to another store.
     """
-    own_id, urls = claim.to, peer_urls(view.members, claim.sender)
+    own_id = claim.to
+    urls = peer_urls(view.members, claim.sender)
     claimed = next((one for one in view.members if one.id == claim.sender), None)
     if claimed is None:  # this member may not have applied the addition yet
         return Report(own_id, view.is_blank, peer_urls=urls)
@@ -100,7 +101,8 @@ def is_former_peer(handshake: Handshake, view: View, bindings: Bindings) -> bool
     An admitted store ignores that, except for a sole founder that is still alone. A store that a
     person has restored is expected to differ from the one that its former peers know.
     """
-    state, is_alone = bindings.records.admission, len(view.members) == 1
+    state = bindings.records.admission
+    is_alone = len(view.members) == 1
     expects_another = handshake.expected not in (b"", bindings.store_id)
     if state is AdmissionState.WAITING:
         return expects_another or is_alone  # older releases expect no particular store

@@ -71,11 +71,13 @@ class ClusterClock:
         self._latest_ns = latest_ns - now_ns if abs(latest_ns - now_ns) > limit_ns else 0
         # After a start, each pong must count at once, until a majority of clocks is known.
         is_known = self.is_shared or 2 * (len(self._readings) + 1) > len(self._status.conf.voters)
-        self._reused_from_ns, self._reused_until_ns = now_ns, now_ns + _REUSE_NS * is_known
+        self._reused_from_ns = now_ns
+        self._reused_until_ns = now_ns + _REUSE_NS * is_known
 
     def _collect(self) -> None:
         peers = () if self.is_shared else self._transport.peers
-        readings, valid_at = self._readings, self._valid_at
+        readings = self._readings
+        valid_at = self._valid_at
         for member_id in readings.keys() - {peer.member_id for peer in peers}:
             del readings[member_id], valid_at[member_id]
         for peer in peers:
@@ -102,7 +104,8 @@ class ClusterClock:
         slow_ns = (now_ns - own_ns) * 999 // 1000  # our steady clock may run fast
         is_new = synced_ns != self._synced_ns
         running_ns = _running_time(slow_ns + self._log_offset_ns, latest_ns, synced_ns, is_new)
-        self._log_offset_ns, self._synced_ns = running_ns - slow_ns, synced_ns
+        self._log_offset_ns = running_ns - slow_ns
+        self._synced_ns = synced_ns
         return max(earliest_ns, running_ns), latest_ns
 
 

@@ -149,7 +149,8 @@ def apply_silently(tree: Tree, change: ConfChange) -> MembershipFailure | None:
     if change.kind == ConfChangeKind.REMOVE:
         return stored_membership.remove_member(tree, change.member_id, now_ns, _find_reason(change))
     if joiner := _find_joiner(change):
-        urls, (store_id, name, client_urls, repairs) = peer_urls_of(change), joiner
+        urls = peer_urls_of(change)
+        (store_id, name, client_urls, repairs) = joiner
         was_standby = _WAS_STANDBY in _fields(change)[2]
         member = Member(
             change.member_id, urls, name, client_urls, True, True, repairs, was_standby=was_standby
@@ -165,7 +166,8 @@ def apply_silently(tree: Tree, change: ConfChange) -> MembershipFailure | None:
 
 
 def _apply_update(tree: Tree, change: ConfChange, now_ns: int) -> MembershipFailure | None:
-    urls, others = peer_urls_of(change), _fields(change)[2]
+    urls = peer_urls_of(change)
+    others = _fields(change)[2]
     if others:
         return stored_membership.move_member(tree, change.member_id, urls, others[0], now_ns)
     return stored_membership.update_member_urls(tree, change.member_id, urls, now_ns)

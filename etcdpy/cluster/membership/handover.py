@@ -78,7 +78,8 @@ async def step_aside(
     Return when another member leads and has committed an entry, or after `timeout_s`. A member that
     removes itself would otherwise be disconnected before the new leader has sent it the commit.
     """
-    status, loop = driver.status, running_loop()
+    status = driver.status
+    loop = running_loop()
     is_own = leaving_id == member_id
     if status.leader_id != leaving_id or not (is_own or active_for_s(leaving_id) is not None):
         return
@@ -92,7 +93,8 @@ async def step_aside(
         return
     log.info("%x starts leadership transfer from %x to %x", member_id, leaving_id, to)
     driver.transfer_leadership(to)
-    deadline_s, repeat_s = loop.time() + timeout_s, loop.time() + timeout_s / 10
+    deadline_s = loop.time() + timeout_s
+    repeat_s = loop.time() + timeout_s / 10
     while status.leader_id in (0, leaving_id) or not status.has_committed_in_term:
         if loop.time() > deadline_s:
             _log_failure(member_id, _TRANSFER_TOOK_TOO_LONG)

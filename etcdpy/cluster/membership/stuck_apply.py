@@ -50,7 +50,8 @@ class StuckApplyMonitor:
 
     def give_up_leadership(self, now_s: float, reason: str, unfit: Collection[int] = ()) -> None:
         """As leader, offer leadership to the connected, untried voter with the longest log."""
-        status, member_id = self._driver.status, self._member_id
+        status = self._driver.status
+        member_id = self._member_id
         if status.role is not Role.LEADER or now_s < self._next_transfer_s:
             return
         voters = {i for i in status.conf.voters if i != member_id and self._is_active(i)}

@@ -134,7 +134,8 @@ def _from_to(old: str, new: str) -> str:
 
 def _is_newer(version: str, other: str) -> bool:
     """Return whether `version` is newer than `other`, ignoring the patch number."""
-    found, other_found = parse_release(version), parse_release(other)
+    found = parse_release(version)
+    other_found = parse_release(other)
     assert found is not None
     assert other_found is not None
     return found[:2] > other_found[:2]

@@ -94,7 +94,8 @@ class FrameDecoder:
     def _split(self, data: bytes | memoryview) -> list[Frame]:
         """Return the complete frames in `data`, and buffer the rest."""
         frames = []
-        offset, size = 0, len(data)
+        offset = 0
+        size = len(data)
         end = HEADER_BYTES
         while end <= size:
             length, number, crc = _HEADER.unpack_from(data, offset)

@@ -111,7 +111,8 @@ class Outbox:
 
     def _find_bypass(self, size_bytes: int) -> PeerStream | None:
         """Return the bypass if it is writable, and the backlog with `size_bytes` more needs it."""
-        stream, bypass = self.stream, self._bypass
+        stream = self.stream
+        bypass = self._bypass
         if bypass is None or bypass.is_full or bypass.is_closing:
             return None
         if not isinstance(stream, OutgoingStream):
@@ -205,7 +206,8 @@ def _end_of_batch(queue: Sequence[Message], start: int, bytes_max: int) -> int:
     """Return the end of the batch at `start` that fits in `bytes_max`, with at least one
     message.
     """
-    size, end = _size_of(queue[start : start + 1]), start + 1
+    size = _size_of(queue[start : start + 1])
+    end = start + 1
     while end < len(queue):
         size += _size_of(queue[end : end + 1])
         if size > bytes_max:

@@ -34,7 +34,8 @@ log = logging.getLogger("etcdpy.rafthttp")
 #: That is about twenty times what it needs on an idle machine, without compilation.
 FINISH_S_PER_VERSION = 100e-6
 #: The delay after the second failure in a row. It doubles with each further one, up to the limit.
-BACKOFF_S, BACKOFF_S_MAX = 0.1, 10.0
+BACKOFF_S = 0.1
+BACKOFF_S_MAX = 10.0
 
 
 class SnapshotSender:

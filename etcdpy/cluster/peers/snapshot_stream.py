@@ -210,7 +210,8 @@ def pack(origin: SnapshotOrigin, message: Message) -> Generator[bytes, None, Non
 def _frame(
     message: Message, reader: SnapshotReader, versions: Iterable[tuple[int, bytes]]
 ) -> Generator[bytes, None, None]:
-    chain, totals = ChecksumChain(), _Totals()
+    chain = ChecksumChain()
+    totals = _Totals()
     count = _FIRST_COUNT if reader.version == FIRST_VERSION else reader.version
     yield chain.frame(BlockKind.HEADER, count, encode_messages([message]))
     for rows in reader.blocks():

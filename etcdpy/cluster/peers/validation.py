@@ -63,7 +63,8 @@ class MessageValidator:
                 raise PeerError(f"an entry cannot be applied: {error}") from error
 
     def _check_unknown_peer(self, message: Message, status: RaftStatus) -> None:
-        kind, sender = message.kind, message.sender
+        kind = message.kind
+        sender = message.sender
         if kind not in _BY_UNKNOWN_PEERS:
             raise PeerError(f"unexpected {kind.name} from unknown member {sender:x}")
         _check_position(message, status)

@@ -211,7 +211,8 @@ class Snapshotter:
         last = self._storage.snapshot_meta().index
         began_ns = time.perf_counter_ns()
         log.info("start to snapshot (applied: %d, lastsnap: %d)", begun.index, last)
-        meta, level = None, self._level()
+        meta = None
+        level = self._level()
         spool = Spool(self._storage, level)
         try:
             meta = await self._write(spool, level, began_ns)
