@@ -71,7 +71,8 @@ class Ready:
         if must_persist:
             self.entries = state.log.unstable[:]
             if (hard_state := state.hard_state) != state.persisted_hard_state or state.is_sync_due:
-                self.hard_state, state.is_sync_due = hard_state, False
+                self.hard_state = hard_state
+                state.is_sync_due = False
         self.snapshot = state.log.pending_snapshot  # to install, replacing the whole log
         self.messages, state.messages = state.messages, []
         self.messages_after_persist, state.messages_after_persist = state.messages_after_persist, []

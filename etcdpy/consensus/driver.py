@@ -143,7 +143,8 @@ class Driver:
         Raises: EtcdError (TOO_MANY_REQUESTS if the queue is full, RAFT_INTERNAL if the member has
             stopped).
         """
-        state, inbox = self._core.state, self._inbox
+        state = self._core.state
+        inbox = self._inbox
         count_max, bytes_max = self._internal_limits if is_internal else self._client_limits
         count = len(inbox.proposals) + len(state.queued) + len(state.unsettled)
         size_bytes = inbox.proposals_bytes + state.queued_bytes + state.unsettled_bytes + len(data)
@@ -264,7 +265,9 @@ class Driver:
     @property
     def backlog(self) -> Backlog:
         """The current lengths of the input and read queues."""
-        inbox, count, new_count = self._inbox, self._reads.count, self._reads.new_count
+        inbox = self._inbox
+        count = self._reads.count
+        new_count = self._reads.new_count
         return Backlog(len(inbox.proposals), len(inbox.messages), new_count, count - new_count)
 
     def _halt(self) -> None:
@@ -374,7 +377,9 @@ class Driver:
             self._on_soft_state(action)
 
     def _persist(self, action: Persist) -> None:
-        writer, storage, self._writing = self._writer, self._storage, action
+        writer = self._writer
+        storage = self._storage
+        self._writing = action
         assert writer is not None
         begin = partial(storage.begin_write, *action)
         if not (writer.may_flush() and writer.flush(begin, self._flushed)):
@@ -384,7 +389,8 @@ class Driver:
         assert self._writer is not None
         if self._installer is None:
             raise FatalError(f"snapshot {action.meta.index} received by a member without peers")
-        self._writing, self._after_install = action, rest
+        self._writing = action
+        self._after_install = rest
         self._writer.submit(partial(self._installer.write, *action), self._written)
 
     def _flushed(self, error: Exception | None) -> None:

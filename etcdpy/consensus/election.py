@@ -76,7 +76,8 @@ def _check_quorum(state: State) -> None:
         if progress.match > progress.checked_match:
             stalled.discard(member_id)  # its disk is only slow, so it can store a vote
         retention.on_quorum_check(progress)
-        progress.is_recent_active, progress.checked_match = False, progress.match
+        progress.is_recent_active = False
+        progress.checked_match = progress.match
     # A successor needs a majority of the other voters, or this member's vote and thus a link to it.
     is_reached = len(active - stalled) > 1
     if len(state.voters) - len(stalled) - (not is_reached) < majority(len(state.voters)):

@@ -123,7 +123,8 @@ class Inbox:
 
     def take(self, read_tokens: Sequence[int]) -> Batch:
         """Remove and return the queued input, within BATCH_PROPOSALS_MAX and BATCH_BYTES."""
-        batch, self._next = self._next or Batch(), None
+        batch = self._next or Batch()
+        self._next = None
         batch.reads = read_tokens
         if self.tick_count:
             batch.tick_count += 1
@@ -133,7 +134,9 @@ class Inbox:
             self.messages = _split_messages(messages) if len(messages) > 1 else []
         if proposals := self.proposals:
             if len(proposals) <= BATCH_PROPOSALS_MAX and self.proposals_bytes <= BATCH_BYTES:
-                batch.proposals, self.proposals, self.proposals_bytes = proposals, [], 0
+                batch.proposals = proposals
+                self.proposals = []
+                self.proposals_bytes = 0
             else:
                 count = _count_proposals(proposals[:BATCH_PROPOSALS_MAX])
                 batch.proposals, self.proposals = proposals[:count], proposals[count:]

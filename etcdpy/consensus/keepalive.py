@@ -37,7 +37,8 @@ class Keepalive:
 
         `is_stalled` means that a write has also delayed the previous tick.
         """
-        state, self.is_stalled = self._state, is_stalled
+        state = self._state
+        self.is_stalled = is_stalled
         if not is_stalled:
             self._allowance_ticks = min(self._allowance_ticks + 1, state.config.queued_ticks_max)
             return []

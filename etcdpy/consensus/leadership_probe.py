@@ -90,7 +90,8 @@ class LeadershipProbe:
 
     def intercept(self, message: Message) -> bool:
         """Look at a peer message on arrival; return whether it is a probe or a response to one."""
-        state, kind = self._state, message.kind
+        state = self._state
+        kind = message.kind
         if message.to != state.id or state.quarantine is not None:
             return False
         if message.term > state.term and (kind is APPEND or kind is _HEARTBEAT):
@@ -144,7 +145,8 @@ class LeadershipProbe:
     def _sync_term(self) -> None:
         if self._term != self._state.term:
             self.fail(EtcdError(RAFT_INTERNAL, TIMED_OUT))
-            self._term, self._responded = self._state.term, {}
+            self._term = self._state.term
+            self._responded = {}
 
     def _probe(self) -> None:
         state = self._state
@@ -157,7 +159,8 @@ class LeadershipProbe:
         self._send_probes(state.voters)
 
     def _send_probes(self, member_ids: Sequence[int]) -> None:
-        state, keepalive = self._state, self._keepalive
+        state = self._state
+        keepalive = self._keepalive
         self._number += 1
         hint = HINT_LEADER_CONFIRMED if self._ticks < self._confirmed_until else 0
         probes = [
@@ -169,11 +172,14 @@ class LeadershipProbe:
         self._release()  # there may be no other voter
 
     def _make(self, kind: MessageKind, to: int, term: int, hint: int, number: int) -> Message:
-        sender, is_stalled = self._state.id, self._keepalive.is_stalled
+        sender = self._state.id
+        is_stalled = self._keepalive.is_stalled
         return Message(kind, to, sender, term, is_rejected=is_stalled, hint=hint, context=number)
 
     def _on_probe(self, probe: Message) -> None:
-        state, sender, term = self._state, probe.sender, probe.term
+        state = self._state
+        sender = probe.sender
+        term = probe.term
         if term == state.term and state.leader_id:
             if sender != state.leader_id:
                 return
@@ -187,7 +193,8 @@ class LeadershipProbe:
         self._send([self._make(_HEARTBEAT_RESPONSE, sender, term, HINT_PROBE_RESPONSE, number)])
 
     def _on_response(self, message: Message) -> None:
-        state, sender = self._state, message.sender
+        state = self._state
+        sender = message.sender
         if message.term != self._term or not state.is_member(sender):
             return
         if message.is_disk_stalled:
@@ -203,7 +210,8 @@ class LeadershipProbe:
 
     def _release(self) -> None:
         """Resolve the readers whose probe a quorum has responded to, and probe for the others."""
-        state, last = self._state, self._number
+        state = self._state
+        last = self._number
         if not self._is_leading():
             return
         numbers = [last if one == state.id else self._responded.get(one, 0) for one in state.voters]

@@ -80,7 +80,8 @@ def _find_start_conflict(log: RaftLog, starts: Sequence[TermStart]) -> str:
 
 def find_append_conflict(log: RaftLog, append: Message) -> str:
     """Compare the log with the entries of an append, and with the one before them."""
-    entries, last = append.entries, log.terms.starts[-1]
+    entries = append.entries
+    last = log.terms.starts[-1]
     is_in_last_term = append.log_term == last.term == append.term and append.index >= last.index
     if is_in_last_term and append.context == last.fingerprint:
         return ""  # nearly every append, so this reads its fingerprint without the accessor

@@ -136,7 +136,8 @@ def changed(conf: ConfState, change: ConfChange) -> ConfState:
     if change.kind == ConfChangeKind.UPDATE:
         return conf
     leaving = {change.member_id, change.replaces}
-    voters, learners = set(conf.voters) - leaving, set(conf.learners) - leaving
+    voters = set(conf.voters) - leaving
+    learners = set(conf.learners) - leaving
     if change.kind == ConfChangeKind.ADD_VOTER:
         voters.add(change.member_id)
     elif change.kind == ConfChangeKind.ADD_LEARNER:

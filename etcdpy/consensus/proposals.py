@@ -221,7 +221,8 @@ def reject_forward(state: State, message: Message) -> None:
 def reduce_uncommitted_size(state: State, entries: Sequence[Entry]) -> None:
     """Stop counting entries against the uncommitted size limit as they are about to be applied."""
     if state.role is LEADER:
-        term, size_bytes = state.term, state.uncommitted_bytes
+        term = state.term
+        size_bytes = state.uncommitted_bytes
         for entry in entries:
             if entry.term == term:
                 size_bytes -= len(entry.data)

@@ -159,7 +159,8 @@ class Pump:
             self._finish(ready, actions)
             return actions
         self._persist(ready, actions)
-        self._persisting, self.is_persisting = ready, True
+        self._persisting = ready
+        self.is_persisting = True
         return actions
 
     def persisted(self, *, must_apply: bool = True) -> list[Action]:
@@ -170,7 +171,8 @@ class Pump:
         """
         ready = self._persisting
         assert ready is not None
-        self._persisting, self.is_persisting = None, False
+        self._persisting = None
+        self.is_persisting = False
         self.core.persisted(ready)
         actions: list[Action] = []
         self._finish(ready, actions, must_apply=must_apply and not self._applying)
@@ -184,7 +186,8 @@ class Pump:
         `index` is that of the last fully applied entry. The configuration changes at the indexes in
         `rejected` have no effect. With `is_blocked`, the other entries do not count for `has_work`.
         """
-        applying, self._is_blocked = self._applying, is_blocked
+        applying = self._applying
+        self._is_blocked = is_blocked
         done_count = index + 1 - applying[0].index
         self._applying = () if done_count == len(applying) else applying[done_count:]
         self.core.applied_to(index, rejected, is_blocked)
@@ -232,7 +235,8 @@ class Pump:
     def _release_reads(self, actions: list[Action]) -> None:
         """Release reads whose index is applied."""
         applied = self.core.state.log.applied
-        tokens, waiting = [], []
+        tokens = []
+        waiting = []
         for read in self._reads:
             if read.index <= applied:
                 tokens.append(read.token)

@@ -35,7 +35,9 @@ _LARGE_PROBE_DIVISOR: Final = 1_024
 
 def append_own(state: State, kind: int, datas: Sequence[bytes]) -> None:
     """Append entries in this leader's term. They count towards its own match once durable."""
-    term, index, size_bytes = state.term, state.log.last_index, 0
+    term = state.term
+    index = state.log.last_index
+    size_bytes = 0
     entries = []
     for data in datas:
         index += 1
@@ -178,7 +180,9 @@ def _send_snapshot(state: State, to: int, progress: Progress) -> None:
 
 def on_append_response(state: State, message: Message) -> None:
     """Update a member's progress from its response, advance the commit index and send more."""
-    sender, index, log = message.sender, message.index, state.log
+    sender = message.sender
+    index = message.index
+    log = state.log
     progress = state.progress.get(sender)
     if progress is None:
         return  # the member was removed while its response was in flight
@@ -237,7 +241,8 @@ def maybe_commit(state: State) -> None:
 
     Source: Raft (extended), section 5.4.2.
     """
-    log, progress = state.log, state.progress
+    log = state.log
+    progress = state.progress
     index = committed_index([progress[voter].match for voter in state.voters])
     if index <= log.commit or log.find_term(index) != state.term:
         return
@@ -307,7 +312,8 @@ def _is_probe_large(state: State, progress: Progress) -> bool:
 
 def _send_empty_append(state: State, to: int, progress: Progress) -> None:
     """Send a paused member an empty append, whose response shows what became of the others."""
-    log, previous = state.log, progress.next - 1
+    log = state.log
+    previous = progress.next - 1
     term = log.find_term(previous)
     if term is None:
         _send_snapshot(state, to, progress)
@@ -389,14 +395,18 @@ def on_append(state: State, message: Message) -> None:
     evidence = log_conflicts.find_append_conflict(log, message)
     if evidence and log_conflicts.quarantine_if(state, message, evidence):
         return
-    index, term, entries = message.index, message.log_term, message.entries
+    index = message.index
+    term = message.log_term
+    entries = message.entries
     if index < log.commit:
         # The committed entries have been compared, and may be compacted here.
         count = log.commit - index
         if count >= len(entries):
             _respond(state, message, index + len(entries))
             return
-        index, term, entries = log.commit, entries[count - 1].term, entries[count:]
+        index = log.commit
+        term = entries[count - 1].term
+        entries = entries[count:]
     if entries and (state.is_apply_behind or not state.log_room.claim(entries)):
         # Treat the append as lost. The leader repeats it after a heartbeat response, and slows down
         # its proposals if a quorum is this far behind.

@@ -61,10 +61,8 @@ class Status:
     def newest_leader(self) -> tuple[int, int]:
         """The term and the leader that serves renewals, even while a disk holds up the core."""
         state = self._state
-        announced, confirmed = (
-            state.observations.announced_leader,
-            state.observations.confirmed_leader,
-        )
+        announced = state.observations.announced_leader
+        confirmed = state.observations.confirmed_leader
         if announced[0] > state.term:
             return announced
         return confirmed if confirmed[1] and not state.leader_id else (state.term, state.leader_id)

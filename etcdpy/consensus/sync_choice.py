@@ -28,17 +28,20 @@ class SyncChoice:
 
     def note_kernel_sync(self, took_s: float) -> bool:
         """Record a sync by the kernel, and return whether the thread deserves a turn."""
-        self._kernel_s, self._last_s = min(took_s, self._last_s), took_s
+        self._kernel_s = min(took_s, self._last_s)
+        self._last_s = took_s
         self._kernel_count -= 1
         return self._kernel_s >= SLOW_S and self._kernel_count <= 0
 
     def begin_turn(self) -> None:
         """Give the next writes to the thread."""
-        self.thread_count, self._lead_s = TURN_WRITES, self._kernel_s
+        self.thread_count = TURN_WRITES
+        self._lead_s = self._kernel_s
 
     def note_thread_write(self, took_s: float) -> None:
         """Record a write during the thread's turn."""
         self.thread_count -= 1
         self._lead_s += self._kernel_s / 2 - took_s
         if self._lead_s < 0:
-            self.thread_count, self._kernel_count = 0, TURN_WRITES
+            self.thread_count = 0
+            self._kernel_count = TURN_WRITES

@@ -60,7 +60,8 @@ class LoopLoad:
         window_s = now_s - self._began_s
         if window_s >= _WINDOW_S:
             self._has_idle_time = busy_s - self._busy_s <= window_s * (1 - _IDLE_SHARE_MIN)
-            self._began_s, self._busy_s = now_s, busy_s
+            self._began_s = now_s
+            self._busy_s = busy_s
         return self._has_idle_time
 
 
@@ -145,7 +146,8 @@ class Writer:
             return False
         if self._flusher is None:
             assert not self._is_synced
-            self._pending_count, self._flush = 1, (on_done, now_s)
+            self._pending_count = 1
+            self._flush = (on_done, now_s)
             self._loop.call_soon(self._flushed)
             return True
         try:
@@ -158,7 +160,8 @@ class Writer:
             self._close_flusher()
             raise
         else:
-            self._pending_count, self._flush = 1, (on_done, now_s)
+            self._pending_count = 1
+            self._flush = (on_done, now_s)
         return True
 
     def _has_idle_time(self) -> bool:
