@@ -37,7 +37,8 @@ class AccessPolicy:
 
     def __init__(self, origins: Iterable[str] = (ANY,), hosts: Iterable[str] = (ANY,)) -> None:
         """`origins` are URLs without a path and `hosts` are names without a port, as configured."""
-        listed, names = frozenset(origins), frozenset(hosts)
+        listed = frozenset(origins)
+        names = frozenset(hosts)
         self._headers: dict[str, bytes] | None = None
         if ANY not in listed:
             self._headers = {origin: wire.cors_lines(origin) for origin in listed}
@@ -66,5 +67,6 @@ def _name_of(host: str) -> str:
 
 def make_access(origins: Iterable[str], hosts: Iterable[str]) -> AccessPolicy | None:
     """Return the policy for these settings, or None if both allow everything."""
-    origins, hosts = tuple(origins), tuple(hosts)
+    origins = tuple(origins)
+    hosts = tuple(hosts)
     return None if ANY in origins and ANY in hosts else AccessPolicy(origins, hosts)

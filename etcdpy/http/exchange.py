@@ -90,11 +90,13 @@ class ServerState:
 
     def set_usage(self, usage: Usage, limiter: RateLimiter | None) -> None:
         """Identify the clients that connect from now on, to count and limit them."""
-        self.usage, self.limiter = usage, limiter
+        self.usage = usage
+        self.limiter = limiter
 
     def origin_of(self, transport: asyncio.BaseTransport, info: ConnectionInfo) -> Origin:
         """Return the origin of a new connection."""
-        peer, names = transport.get_extra_info("peername"), info.certificate_names
+        peer = transport.get_extra_info("peername")
+        names = info.certificate_names
         if self.usage is not None:
             return self.usage.origin_of(peer, names)
         name = names[0] if names else ""  # nothing is counted, but queuing is still fair
@@ -311,7 +313,8 @@ class Exchange:
         connection = self.connection
         try:
             if not self.is_done:  # otherwise nothing would release the claim
-                memory, client = connection.server.large_requests, connection.origin.account.client
+                memory = connection.server.large_requests
+                client = connection.origin.account.client
                 reject = partial(self.reject, 429, _NO_MEMORY)
                 await self.body.claim(memory, client, bytes_max, reject)
             return await self.body.read(bytes_max)

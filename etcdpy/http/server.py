@@ -111,7 +111,8 @@ class Server(ServerState):
 
     def suspend(self) -> None:
         """Close all connections, and never become ready. New HTTP/2 connections are closed too."""
-        self.is_ready, self.is_suspended = False, True
+        self.is_ready = False
+        self.is_suspended = True
         if self._acceptor is not None:
             self._acceptor.prefers_http1 = True
         for connection in list(self._connections):

@@ -12,7 +12,8 @@ CLIENT_STALL: Final = "client_stall"
 
 def find_call_stall(call: Call) -> Hashable:
     """Return None unless a call waits for its client; then a value that changes as that reads."""
-    sender, transport = call.sender, call.sender.transport
+    sender = call.sender
+    transport = call.sender.transport
     if not call.waiting_bytes or (call.window > 0 and sender.can_send) or transport is None:
         return None
     find_client_stall = transport.get_extra_info(CLIENT_STALL)

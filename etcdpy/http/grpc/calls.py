@@ -92,7 +92,9 @@ class Call:
 
     def on_whole_message(self, message: bytes) -> None:
         """Handle a request that consists of one message in one frame."""
-        sender, method, meter = self.sender, self.method, self.metrics.request_meter
+        sender = self.sender
+        method = self.method
+        meter = self.metrics.request_meter
         if sender.admission.is_busy or (meter is not None and method.is_stream):
             self.on_data(pack(message), is_last=True)
             return
@@ -316,7 +318,8 @@ class Call:
 
     def _close(self) -> None:
         """Send the trailers, and release the call."""
-        sender, block = self.sender, self._ending
+        sender = self.sender
+        block = self._ending
         assert block is not None
         if block:
             block = (b"" if self.is_begun else self._begin_block()) + block
@@ -340,7 +343,8 @@ class Call:
         """Send up to `available_bytes` of queued data, and any trailers after it; return the data
         size.
         """
-        send_queue, size = self._send_queue, min(available_bytes, self.window, self.waiting_bytes)
+        send_queue = self._send_queue
+        size = min(available_bytes, self.window, self.waiting_bytes)
         if send_queue is None or size <= 0:  # the window has shrunk since the call was queued
             return 0
         buffered_before = send_queue.buffered_bytes

@@ -354,7 +354,8 @@ class ClientProtocol(asyncio.Protocol):
         self._scan_timer = self._loop.call_later(at_s - monotonic(), self._scan)
 
     def _scan(self) -> None:
-        now_s, self._scan_s = monotonic(), math.inf
+        now_s = monotonic()
+        self._scan_s = math.inf
         self._wake([call for call, (_, at_s) in self._waiting.items() if at_s <= now_s])
         next_s = min((at_s for _, at_s in self._waiting.values()), default=math.inf)
         if next_s < math.inf:
@@ -401,7 +402,9 @@ class Stream:
 
         The deadline is on `time.monotonic` and does not end the call.
         """
-        protocol, call, is_late = self._protocol, self._call, False
+        protocol = self._protocol
+        call = self._call
+        is_late = False
         while protocol is not None:
             message = protocol.connection.next_message(call)
             protocol.flush()

@@ -134,7 +134,8 @@ class ClientCall:
         """Return the result of a unary call that has ended."""
         if self.status is OK and self._messages:
             return CallResult(OK, self._messages[0])
-        status, message = self.status or TIMED_OUT, self.next_message()
+        status = self.status or TIMED_OUT
+        message = self.next_message()
         return CallResult.of(status, message, is_unprocessed=self.is_unprocessed)
 
     def needs_window(self, window: int) -> bool:

@@ -190,7 +190,8 @@ class ClientConnection:
     def receive(self, data: bytes) -> list[ClientCall]:
         """Parse received bytes; return the calls that may have new messages or a status."""
         changed: dict[bytes, ClientCall] = {}
-        data, at = self._unread + data, 0
+        data = self._unread + data
+        at = 0
         size = len(data)
         try:
             while (begin := at + frames.HEADER_SIZE) <= size:
@@ -275,7 +276,8 @@ class ClientConnection:
             self.cancel(call, Status(Code.INTERNAL, "peer header list size exceeded limit"))
             return
         if call.http_status <= 0:
-            call.http_status, call.is_gzip = head.http_status, head.is_gzip
+            call.http_status = head.http_status
+            call.is_gzip = head.is_gzip
         if flags & frames.END_STREAM:
             if not call.is_finished:  # otherwise the server waits for our half-close
                 self._output.append(frames.reset(call.stream, frames.NO_ERROR))
@@ -294,7 +296,8 @@ class ClientConnection:
             if key == frames.MAX_CONCURRENT_STREAMS:
                 self._streams_max = value
             elif key == frames.INITIAL_WINDOW_SIZE:
-                more, self._initial_window = value - self._initial_window, value
+                more = value - self._initial_window
+                self._initial_window = value
                 for call in list(self._calls.values()):
                     self._handle_window(call, more, is_for_all=False)
 

@@ -90,7 +90,8 @@ class HeaderCodec:
 
 
 def _interpret(fields: dict[bytes, bytes]) -> ResponseHead:
-    status, code = fields.get(b":status", b""), fields.get(b"grpc-status", b"")
+    status = fields.get(b":status", b"")
+    code = fields.get(b"grpc-status", b"")
     return ResponseHead(
         int(status) if status.isdigit() else 0,
         fields.get(b"grpc-encoding") == b"gzip",

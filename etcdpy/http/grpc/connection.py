@@ -127,7 +127,8 @@ class Connection:
 
     def _split(self, data: bytes, backlog: Backlog) -> tuple[bytes, bytes]:
         """Return the frames that pass the input that waits, and the rest."""
-        reader, sender = self._reader, self._sender
+        reader = self._reader
+        sender = self._sender
         if self._overtaking is None:
             skip_bytes = 0 if reader.has_preface else len(frames.PREFACE)
             self._overtaking = Overtaking(sender.calls, skip_bytes)
@@ -150,7 +151,9 @@ class Connection:
     def _take_turn(self) -> None:
         """Handle the oldest frames that wait, unless the client has left."""
         self._is_turn_due = False
-        backlog, reader, sender = self._backlog, self._reader, self._sender
+        backlog = self._backlog
+        reader = self._reader
+        sender = self._sender
         if backlog is None or sender.is_writing_paused:
             return  # resuming asks for another turn
         data = b"" if reader.has_more else backlog.take()
@@ -173,7 +176,9 @@ class Connection:
         if self._is_ended:
             return
         self.has_received = self.has_progress = True
-        server, sender, size = self._server, self._sender, len(data)
+        server = self._server
+        sender = self._sender
+        size = len(data)
         server.received_bytes += size
         self._read_bytes += size
         if self._unread:
@@ -239,7 +244,8 @@ class Connection:
 
     def pause_writing(self) -> None:
         """Pause responses and stop reading requests, because the client has stopped reading."""
-        sender, server = self._sender, self._server
+        sender = self._sender
+        server = self._server
         sender.pause_writing()
         transport = sender.transport
         if transport is None:

@@ -33,7 +33,8 @@ class Endpoint(NamedTuple):
         if not found and text.startswith(("unix:", "unixs:")):
             scheme, found, rest = text.partition(":")
         if not found:
-            scheme, rest = ("https" if has_tls else "http"), text
+            scheme = "https" if has_tls else "http"
+            rest = text
         is_tls = _SCHEMES.get(scheme.lower())
         if is_tls is None:
             raise ValueError(f"unknown scheme in endpoint {text}")

@@ -48,7 +48,8 @@ class Keepalive:
 
     def on_data(self, now_s: float) -> None:
         """Record that the server has sent something."""
-        self.due_s, self._is_awaiting = now_s + self._params.interval_s, False
+        self.due_s = now_s + self._params.interval_s
+        self._is_awaiting = False
 
     def poll(self, connection: ClientConnection, now_s: float) -> bool:
         """Queue a ping if one is due; return False if the last one got no response in time."""

@@ -65,7 +65,8 @@ class InProcessServer:
             info = ConnectionInfo(certificate_names=certificate_names)
         sender = LocalSender(self.server, info, origin)
         sender.transport = _OpenTransport({CLIENT_STALL: find_stall, IS_CLIENT_WAITING: is_awaited})
-        sender.window, sender.initial_window = WINDOW_MAX, window
+        sender.window = WINDOW_MAX
+        sender.initial_window = window
         return LocalClient(self, sender)
 
     def head_of(self, path: str, metadata: Sequence[Field]) -> Head:

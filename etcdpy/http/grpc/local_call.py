@@ -175,7 +175,8 @@ class LocalStream:
     def _flush(self) -> None:
         """Pass the requests to the call now, or when it is this client's turn."""
         self._is_due = False
-        call, budget = self._call, self._server.read_budget
+        call = self._call
+        budget = self._server.read_budget
         if self._delayed_ns or call.is_over or call.is_input_over:
             return
         if budget.clock() < budget.until_s or budget.renew():
@@ -185,7 +186,8 @@ class LocalStream:
             call.sender.schedule_read(call.head.token, self._take_turn, sum(map(len, self._unsent)))
 
     def _take_turn(self) -> None:
-        call, waited_ns = self._call, perf_counter_ns() - self._delayed_ns
+        call = self._call
+        waited_ns = perf_counter_ns() - self._delayed_ns
         self._delayed_ns = 0
         if not self._has_input and is_late(call, waited_ns):
             call.fail(Code.RESOURCE_EXHAUSTED, RATE_LIMITED)
@@ -224,7 +226,8 @@ class LocalStream:
             await waiter
 
     def _take(self) -> bytes | None:
-        call, reader = self._call, self._reader
+        call = self._call
+        reader = self._reader
         message = None if reader is None else reader.next()
         while message is None and call.unread:
             data = call.unread.popleft()
@@ -237,7 +240,8 @@ class LocalStream:
 
     def _replenish(self, size: int) -> None:
         """Let the service send as much as has been read, once that is half of the window."""
-        call, sender = self._call, self._call.sender
+        call = self._call
+        sender = self._call.sender
         self._read_bytes += size
         if self._read_bytes >= sender.initial_window // 2 and not call.is_over:
             size, self._read_bytes = self._read_bytes, 0

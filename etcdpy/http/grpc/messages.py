@@ -58,7 +58,8 @@ class MessageReader:
             self._data = b"".join([self._data[self._at :], *self._later])
             self._later.clear()
             self._at = 0
-        data, at = self._data, self._at
+        data = self._data
+        at = self._at
         flag, size = unpack_prefix(data, at)
         if size > self._size_max:
             text = f"grpc: received message larger than max ({size} vs. {self._size_max})"
@@ -75,13 +76,15 @@ class MessageReader:
 
     def pop(self) -> bytes:
         """Return the next message, after `is_whole` has returned True. Raises: RpcError."""
-        data, at = self._data, self._at
+        data = self._data
+        at = self._at
         message = data[at + PREFIX_BYTES : at + self.needed_bytes]
         self._at += self.needed_bytes
         self.unread_bytes -= self.needed_bytes
         self.needed_bytes = PREFIX_BYTES
         if self._at == len(data):
-            self._data, self._at = b"", 0
+            self._data = b""
+            self._at = 0
         return _unpack(message, self._size_max) if data[at] else message
 
 

@@ -106,7 +106,8 @@ class CallMeter:
 
     def count_and_limit(self, call: "Call", request: bytes) -> bool:
         """Return whether to dispatch a call's only request. Otherwise the call will be rejected."""
-        origin, limiter = call.sender.origin, self._limiter
+        origin = call.sender.origin
+        limiter = self._limiter
         if limiter is None or origin.is_internal or request == self._exempt_request:
             return True
         client = origin.v3_client(call.head.token)
@@ -125,7 +126,8 @@ class CallMeter:
 
         An error would end the whole stream, including the watches that are established on it.
         """
-        origin, limiter = call.sender.origin, self._limiter
+        origin = call.sender.origin
+        limiter = self._limiter
         if limiter is None or origin.is_internal:
             return True
         client = origin.v3_client(call.head.token)

@@ -105,9 +105,11 @@ class CallMetrics:
         twin = self.internal
         if twin is None:
             twin = self.internal = CallMetrics(self.slow_log)
-            twin.request_meter, twin.part_meter = self.request_meter, self.part_meter
+            twin.request_meter = self.request_meter
+            twin.part_meter = self.part_meter
             twin.end_meter = self.end_meter
-            twin.on_success, twin.on_failure = self.on_success, self.on_failure
+            twin.on_success = self.on_success
+            twin.on_failure = self.on_failure
         return twin
 
     @property

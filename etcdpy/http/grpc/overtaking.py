@@ -37,7 +37,10 @@ class Overtaking:
         """Return the frames of `data` that pass the `waiting_bytes` before it, and the rest."""
         done_bytes = self._queued_bytes - waiting_bytes
         begin = len(self._header)  # of the input that is not queued yet
-        data, at, urgent, rest = self._header + data, self._skip_bytes, b"", []
+        data = self._header + data
+        at = self._skip_bytes
+        urgent = b""
+        rest = []
         while len(data) - at >= HEADER_SIZE:
             high, low, kind, flags, stream = _unpack_header(data, at)
             stop = at + HEADER_SIZE + high * 256 + low
@@ -45,11 +48,13 @@ class Overtaking:
             if may_pass and fits and not flags and self._is_urgent(kind, stream, done_bytes):
                 rest.append(data[begin:at])
                 self._queued_bytes += at - begin
-                urgent, begin = urgent + data[at:stop], stop
+                urgent = urgent + data[at:stop]
+                begin = stop
             elif kind == DATA and not flags & 1:  # no frame can follow END_STREAM
                 self._ends[stream] = self._queued_bytes + stop - begin
             at = stop
-        self._header, self._skip_bytes = data[at:], max(at - len(data), 0)
+        self._header = data[at:]
+        self._skip_bytes = max(at - len(data), 0)
         self._queued_bytes += len(data) - begin
         if len(self._ends) > self._ends_max:
             self._ends = {stream: end for stream, end in self._ends.items() if end > done_bytes}

@@ -105,7 +105,8 @@ class FrameReader:
 
         Raises: Http2ConnectionError.
         """
-        at, end = 0, len(data)
+        at = 0
+        end = len(data)
         if not self.has_preface:
             at = self._handle_preface(data)
             if not at:
@@ -151,7 +152,8 @@ class FrameReader:
         at = 0
         while at < len(data):
             high, low, kind, flags, stream = _unpack_header(data, at)
-            size, at = high * 256 + low, at + HEADER_SIZE
+            size = high * 256 + low
+            at = at + HEADER_SIZE
             if kind == DATA:
                 self._handle_data(stream, flags, data, at, size)
             else:
@@ -190,7 +192,8 @@ class FrameReader:
         method = self._methods.get(head.path, NO_METHOD)
         call = Call(sender, stream, head, method, metrics)
         call.is_input_over = is_last
-        timeout_ns, self.token = head.timeout_ns, head.token
+        timeout_ns = head.timeout_ns
+        self.token = head.token
         if self._is_full(method):
             call.reset(frames.REFUSED_STREAM)
         elif check_head(call, self._methods) and (not self.waited_ns or self._admit_delayed(call)):
@@ -213,7 +216,8 @@ class FrameReader:
 
     def _open_http(self, stream: bytes, is_last: bool, head: Head) -> None:
         """Start an ordinary HTTP request."""
-        sender, serve = self._sender, self._server.serve_http
+        sender = self._sender
+        serve = self._server.serve_http
         assert serve is not None
         if self._is_full(None):
             sender.put(frames.reset(stream, frames.REFUSED_STREAM))

@@ -61,7 +61,8 @@ class ReceiveQueue:
 
     def on_granted(self) -> None:
         """Continue with a message whose claim was granted, unless too little time is left."""
-        call, timeout_ns = self._call, self._call.head.timeout_ns
+        call = self._call
+        timeout_ns = self._call.head.timeout_ns
         if self._reader.missing_bytes <= 0:
             call.sender.schedule_read(call.head.token, self.drain)
         elif timeout_ns is not None and perf_counter_ns() - call.began_ns > timeout_ns // 2:
@@ -75,7 +76,8 @@ class ReceiveQueue:
 
     def feed(self, data: bytes) -> None:
         """Add the payload of a DATA frame."""
-        call, sender = self._call, self._call.sender
+        call = self._call
+        sender = self._call.sender
         if call.method.is_stream and self._try_dispatch(data):
             return
         self._reader.feed(data)
@@ -89,8 +91,10 @@ class ReceiveQueue:
 
         Return whether it was dispatched. Most clients send each message in a frame of its own.
         """
-        call, size = self._call, len(data) - PREFIX_BYTES
-        sender, meter = call.sender, call.metrics.request_meter
+        call = self._call
+        size = len(data) - PREFIX_BYTES
+        sender = call.sender
+        meter = call.metrics.request_meter
         if (
             self._reader.unread_bytes
             or self.is_reading_paused
@@ -146,7 +150,9 @@ class ReceiveQueue:
 
         Raises: RpcError if it has arrived early, and does not fit.
         """
-        call, sender, size = self._call, self._call.sender, self._reader.needed_bytes
+        call = self._call
+        sender = self._call.sender
+        size = self._reader.needed_bytes
         if call.has_message and not call.method.is_stream:  # it is ignored, and gets no window
             return True
         admission = sender.admission
@@ -171,7 +177,8 @@ class ReceiveQueue:
 
     def _dispatch_next(self, is_admitted: bool) -> bool:
         """Pass the next message to the method; return False if it has to wait in a queue."""
-        call, admission = self._call, self._call.sender.admission
+        call = self._call
+        admission = self._call.sender.admission
         method = call.method
         call.sender.dispatched_count += 1
         is_first = not call.has_message
@@ -230,7 +237,8 @@ class ReceiveQueue:
         """Release this call's share of the connection's budgets."""
         self._is_closed = True
         self._count(0)
-        call, admission = self._call, self._call.sender.admission
+        call = self._call
+        admission = self._call.sender.admission
         admission.forget(call)
         if admission.claims and not call.charged_bytes:  # otherwise it is released with the charge
             admission.release_claim(call)

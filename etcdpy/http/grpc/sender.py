@@ -229,7 +229,8 @@ class Sender:
         return True
 
     def _put_long_message(self, stream: bytes, message: memoryview) -> None:
-        size, parts = len(message), self._parts
+        size = len(message)
+        parts = self._parts
         self._long_bytes += size
         parts += (_pack_data_head(FRAME_BYTES_MAX << 8, stream, size), message[:_FIRST_FRAME_BYTES])
         for at in range(_FIRST_FRAME_BYTES, size, FRAME_BYTES_MAX):
@@ -328,7 +329,8 @@ class Sender:
         Every other frame is reserved for urgent calls. Otherwise a watch event or a keep-alive
         could wait for one frame of each of a thousand responses.
         """
-        left_bytes, is_urgent = _BYTES_PER_ITERATION_MAX - self._long_bytes, False
+        left_bytes = _BYTES_PER_ITERATION_MAX - self._long_bytes
+        is_urgent = False
         while self.ready and self.can_send and left_bytes > 0:
             is_urgent = bool(self._urgent) and not is_urgent
             stream = next(iter(self._urgent)) if is_urgent else next(iter(self.ready))
@@ -443,6 +445,7 @@ class Sender:
         """Apply a new initial stream window, which also adjusts the windows of open streams."""
         if size > WINDOW_MAX:
             raise Http2ConnectionError(frames.FLOW_CONTROL_ERROR, "window too large")
-        more, self.initial_window = size - self.initial_window, size
+        more = size - self.initial_window
+        self.initial_window = size
         for call in list(self.calls.values()):
             call.open_window(more)

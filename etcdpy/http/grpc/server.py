@@ -249,7 +249,8 @@ class GrpcServer(SenderGroup):
 
     def _flush_bulk(self, any_sender: Sender) -> None:
         bulk, self._bulk = self._bulk, []
-        turns, left_bytes = self.send_turns, BULK_BYTES_MAX
+        turns = self.send_turns
+        left_bytes = BULK_BYTES_MAX
         for sender in bulk:
             is_next = left_bytes > 0 and not turns
             if not (is_next or sender.is_waiting_for_turn) and sender.ready and sender.can_send:

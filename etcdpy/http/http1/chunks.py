@@ -77,8 +77,10 @@ class ChunkReader:
         """Parse received bytes; return the body parts, and the bytes after the end of the body."""
         parts: list[bytes] = []
         if self._rest:
-            data, self._rest = self._rest + data, b""
-        position, size = 0, len(data)
+            data = self._rest + data
+            self._rest = b""
+        position = 0
+        size = len(data)
         while position < size and not self.is_done:
             if self._part is _Part.SIZE:
                 position = self._take_whole(data, position, parts)

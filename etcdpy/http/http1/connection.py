@@ -232,7 +232,8 @@ class Connection(Channel):
     def _is_abandoned(self, data: bytes) -> bool:
         if self.transport is None or self._exchange is not None or not self._receiver.is_idle:
             return False  # a client that has half-closed may still be reading earlier responses
-        sock, wait_s = self.transport.get_extra_info("socket"), tcp_options.HALF_CLOSE_WAIT_S
+        sock = self.transport.get_extra_info("socket")
+        wait_s = tcp_options.HALF_CLOSE_WAIT_S
         return not data.startswith(b"GET ") and tcp_options.is_closed_by_peer(sock, wait_s)
 
     def eof_received(self) -> bool:
@@ -334,7 +335,8 @@ class Connection(Channel):
         """
         if self._timer is not None:
             self._stop_timer()  # this head is complete; the next one gets a new timeout
-        server, fields = self.server, head.fields
+        server = self.server
+        fields = head.fields
         self._authorization = fields.authorization
         framing = wire.DEFAULT_FRAMING
         if head.method == "HEAD" or head.is_http10 or not fields.is_keep_alive:

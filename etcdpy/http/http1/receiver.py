@@ -115,7 +115,8 @@ class Receiver:
             self._position += len(part)
             self._remaining_bytes -= len(part)
             if self._position == len(self._data):  # an idle connection must not keep a long read
-                self._data, self._position = b"", 0
+                self._data = b""
+                self._position = 0
             return BodyPart(part, not self._remaining_bytes)
         return self._next_head()
 

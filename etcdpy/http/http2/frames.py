@@ -75,10 +75,13 @@ def frame(kind: int, flags: int, stream: bytes, payload: bytes) -> bytes:
 
 def headers(flags: int, stream: bytes, block: bytes) -> bytes:
     """Encode a header block as HEADERS and CONTINUATION frames; `flags` go on the first."""
-    kind, before = HEADERS, b""
+    kind = HEADERS
+    before = b""
     while len(block) > FRAME_BYTES_MAX:
         before += frame(kind, flags, stream, block[:FRAME_BYTES_MAX])
-        kind, flags, block = CONTINUATION, 0, block[FRAME_BYTES_MAX:]
+        kind = CONTINUATION
+        flags = 0
+        block = block[FRAME_BYTES_MAX:]
     return before + frame(kind, flags | END_HEADERS, stream, block)
 
 

@@ -121,7 +121,9 @@ class HpackDecoder:
         Http2ConnectionError.
         """
         fields: list[Field] = []
-        table, at, end = self._table, 0, len(block)
+        table = self._table
+        at = 0
+        end = len(block)
         try:
             while at < end:
                 first = block[at]

@@ -24,11 +24,14 @@ _SIZES: Final = bytes.fromhex(
 
 def _codes() -> dict[int, tuple[int, int]]:
     """Return the code and the code length of each byte value."""
-    codes, code, last_size = {}, 0, 0
+    codes = {}
+    code = 0
+    last_size = 0
     for size, symbol in sorted(zip(_SIZES, range(256), strict=True)):
         code <<= size - last_size
         codes[symbol] = (code, size)
-        code, last_size = code + 1, size
+        code = code + 1
+        last_size = size
     return codes
 
 

@@ -54,7 +54,8 @@ def format_request(fields: list[Field], *, has_body: bool) -> bytes | None:
         else:
             is_size_known = is_size_known or name == b"content-length"
             lines.append(b"%b: %b\r\n" % (name, value))
-    method, path = pseudo.get(b":method", b""), pseudo.get(b":path", b"")
+    method = pseudo.get(b":method", b"")
+    path = pseudo.get(b":path", b"")
     if not (_METHOD(method) and _PATH(path) and pseudo.get(b":scheme")):
         return None
     if not is_size_known:

@@ -106,7 +106,8 @@ class Body:
 
     def feed(self, part: BodyPart) -> None:
         """Add a received part of the body."""
-        data, claim = part.data, self._claim
+        data = part.data
+        claim = self._claim
         if data:
             self._parts.append(data)
             self.buffered_bytes += len(data)
@@ -169,7 +170,8 @@ class Body:
         )
         if size <= SMALL_BYTES_MAX or self.error_text:
             return
-        self._claim, self._reject = Claim(memory, self, client, self.account), reject
+        self._claim = Claim(memory, self, client, self.account)
+        self._reject = reject
         await self._receive(self._claim, size, self.buffered_bytes)
 
     async def _receive(self, claim: Claim, size: int, arrived_bytes: int) -> None:
@@ -203,7 +205,8 @@ class Body:
         Raises: BodyError.
         """
         self._want()
-        parts, size = [], 0
+        parts = []
+        size = 0
         while size <= bytes_max and not self.is_consumed:
             await self.wait_readable()
             parts.append(self.read_available())

@@ -107,7 +107,8 @@ class Claim:
 
     def hold(self, arrived_bytes: int) -> bool:
         """Note how much has arrived. Return False if the request has to be rejected."""
-        self.arrived_bytes, before_bytes = arrived_bytes, self._early_bytes
+        self.arrived_bytes = arrived_bytes
+        before_bytes = self._early_bytes
         self._count_early()
         memory = self._memory
         return self._early_bytes <= before_bytes or memory.early_bytes <= memory.early_bytes_max
@@ -136,7 +137,9 @@ class Claim:
 
     def _count_early(self) -> None:
         """Update the early data, and give back what a complete request no longer needs."""
-        receiving, serving, early_bytes = self._receiving, self._serving, 0
+        receiving = self._receiving
+        serving = self._serving
+        early_bytes = 0
         is_served = serving is not None and serving.is_granted
         if receiving and serving and (is_served or not receiving.is_granted):
             receiving.release()

@@ -236,7 +236,8 @@ class Pool:
             claim = self._find_first(account)
             if claim is not None and not self._fits_shared(claim):
                 break
-            self._next, account.is_queued = None, False
+            self._next = None
+            account.is_queued = False
             if claim is not None:
                 self._turns.charge(claim.size)
                 self._grant_waiting(claim, self._shared)
@@ -253,7 +254,8 @@ class Pool:
 
     def _check(self) -> None:
         """Keep stalled clients from blocking others, and offer the reserve to all that wait."""
-        self._is_check_due, self.check_count = False, self.check_count + 1
+        self._is_check_due = False
+        self.check_count = self.check_count + 1
         # Measure all first, because a reset can look like progress of its connection.
         stalled = [
             one.holder

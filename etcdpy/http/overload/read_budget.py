@@ -137,7 +137,8 @@ class Backlog:
 
     def add(self, data: bytes) -> None:
         """Keep input that has just arrived."""
-        now_s, parts = self._budget.clock(), self._parts
+        now_s = self._budget.clock()
+        parts = self._parts
         self._count(len(data))
         # The first input stays apart: a connection's first turn must be short, because a quiet one
         # waits for those of all connections that began to wait before it.

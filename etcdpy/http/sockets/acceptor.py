@@ -271,7 +271,8 @@ class Acceptor:
         Raises: OSError, CertificateRejectedError, NoTlsError, ProbeError.
         """
         assert self._tls is not None
-        secured, began_s = self._tls.make_transport(accepted), self._loop.time()
+        secured = self._tls.make_transport(accepted)
+        began_s = self._loop.time()
         await self._loop.connect_accepted_socket(lambda: cast(asyncio.Protocol, secured), accepted)
         try:
             if not await _is_tls_handshake(secured, listener):

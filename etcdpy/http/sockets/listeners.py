@@ -57,7 +57,8 @@ def open_listeners(
             if network == "unix":
                 sock, file = _listen_unix(address, is_replaced=is_unix_replaced)
             else:
-                sock, file = listen_tcp(address, is_port_reused=is_port_reused), None
+                sock = listen_tcp(address, is_port_reused=is_port_reused)
+                file = None
             opened.append(
                 Listener(sock, accepts_cleartext=False in kinds, is_tls=True in kinds, file=file)
             )

@@ -77,7 +77,8 @@ class ProtocolDetector(asyncio.Protocol):
 
     def hold(self, data: bytes) -> None:
         """Keep an HTTP/2 connection until `release`. Reading continues, to notice if it closes."""
-        self._data, self._held = b"", bytearray()
+        self._data = b""
+        self._held = bytearray()
         self._keep(self._held, data)
 
     def release(self) -> None:

@@ -113,7 +113,8 @@ def _set_up(context: ssl.SSLContext, settings: TlsSettings) -> None:
             context.minimum_version = ssl.TLSVersion.TLSv1_3
     if settings.is_empty:
         return
-    cert, key = settings.cert_file, settings.key_file
+    cert = settings.cert_file
+    key = settings.key_file
     fault = describe_certificate_error(cert, read(cert)) or describe_key_error(key, read(key))
     if fault:
         raise TlsError(fault)

@@ -57,7 +57,8 @@ def _is_within(name: Name, constraint: bytes) -> bool:
         size = len(name.value)
         if name.value.startswith(_MAPPED_IPV4) != constraint[:size].startswith(_MAPPED_IPV4):
             return False  # Go does not count a mapped IPv4 address as part of an IPv6 network
-        network, mask = int.from_bytes(constraint[:size]), int.from_bytes(constraint[size:])
+        network = int.from_bytes(constraint[:size])
+        mask = int.from_bytes(constraint[size:])
         return len(constraint) == 2 * size and (int.from_bytes(name.value) ^ network) & mask == 0
     domain = _domain_of(name)
     if name.kind == NameKind.EMAIL and b"@" in constraint:
@@ -86,7 +87,8 @@ def has_valid_policies(chain: Sequence[Certificate]) -> bool:
     """
     # Each counts down the certificates that remain before its constraint takes effect.
     explicit = mapping = inhibit_any = len(chain)
-    valid, has_tree = {_ANY_POLICY}, True
+    valid = {_ANY_POLICY}
+    has_tree = True
     for at in reversed(range(len(chain) - 1)):
         policies = chain[at].policies
         is_self_issued = at > 0 and chain[at].issuer == chain[at].subject
@@ -107,7 +109,8 @@ def has_valid_policies(chain: Sequence[Certificate]) -> bool:
         if mapping > 0:
             valid |= mapped
         if not is_self_issued:
-            mapping, inhibit_any = mapping - 1, inhibit_any - 1
+            mapping = mapping - 1
+            inhibit_any = inhibit_any - 1
         explicit = _lowered(explicit, policies.require_explicit)
         mapping = _lowered(mapping, policies.inhibit_mapping)
         inhibit_any = _lowered(inhibit_any, policies.inhibit_any)

@@ -53,7 +53,8 @@ class Element(NamedTuple):
         """Return an object identifier in dotted form."""
         content = self.of(Tag.OID)
         expect(bool(content) and content[-1] < 0x80)
-        arcs, arc = [], 0
+        arcs = []
+        arc = 0
         for byte in content:
             expect(arc < 1 << 128 and (arc > 0 or byte != 0x80))
             arc = arc << 7 | byte & 0x7F
@@ -69,7 +70,9 @@ def elements(content: bytes) -> Iterator[Element]:
     at = 0
     while at < len(content):
         expect(at + 2 <= len(content))
-        start, tag, size = at, content[at], content[at + 1]
+        start = at
+        tag = content[at]
+        size = content[at + 1]
         expect(tag & 0x1F != 0x1F)  # multi-byte tags are not supported
         at += 2
         if size & 0x80:

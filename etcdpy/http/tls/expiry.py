@@ -16,7 +16,8 @@ def read_expiries(cert_file: str, ca_file: str = "") -> dict[str, float]:
     CA file may hold CAs that are no longer needed, so only the issuer of that chain counts, or the
     CA that lasts longest if the issuer is not there.
     """
-    certificates, authorities = read_certificates(cert_file), read_certificates(ca_file)
+    certificates = read_certificates(cert_file)
+    authorities = read_certificates(ca_file)
     chain = certificates[:1]
     while chain and (issuer := _find_issuer(chain, certificates)) and issuer not in chain:
         chain.append(issuer)

@@ -55,7 +55,8 @@ class Libssl:
         self._library = ctypes.CDLL(module.origin if module and module.has_location else None)
         for name, (result, *arguments) in _SIGNATURES.items():
             function = getattr(self._library, name)
-            function.restype, function.argtypes = result, arguments
+            function.restype = result
+            function.argtypes = arguments
         self._on_chain = CFUNCTYPE(c_int, c_void_p, c_void_p)(self._verify)
         # OpenSSL calls this for each new context, which is how we learn a context's address.
         self._on_context = CFUNCTYPE(None, c_void_p, c_void_p, c_void_p, c_int, c_long, c_void_p)(

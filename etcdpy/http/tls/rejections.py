@@ -95,5 +95,7 @@ def rejection(code: int, text: str = "") -> ssl.SSLCertVerificationError:
     """Return the error that `ssl` raises for a rejected certificate; `text` overrides its text."""
     text = text or _TEXTS.get(code, f"rejected by OpenSSL with verification error {code}")
     error = ssl.SSLCertVerificationError(ssl.SSL_ERROR_SSL, f"x509: {text}")
-    error.reason, error.verify_code, error.verify_message = "CERTIFICATE_VERIFY_FAILED", code, text
+    error.reason = "CERTIFICATE_VERIFY_FAILED"
+    error.verify_code = code
+    error.verify_message = text
     return error

@@ -32,7 +32,8 @@ class ReloadingValue(Generic[_T]):
 
     def get(self) -> _T:
         """Return the value. If `make` fails, its error is raised, and the next call tries again."""
-        stamp, built = self._stat(), self._built
+        stamp = self._stat()
+        built = self._built
         if built is None or built[0] != stamp or not _is_mtime_reliable(stamp):
             built = self._built = (stamp, self._make())
         return built[1]

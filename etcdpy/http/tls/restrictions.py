@@ -30,7 +30,8 @@ class Restrictions:
 
     def describe_forbidden_name(self, leaf: CertificateNames) -> str:
         """Return an error text if the certificate has none of the allowed names."""
-        names, hosts = self._settings.allowed_cn, self._settings.allowed_hostname
+        names = self._settings.allowed_cn
+        hosts = self._settings.allowed_hostname
         if names and leaf.common_name not in names.split(","):
             return (
                 f"certificate's common name {go_quote(leaf.common_name)} is not one of the allowed"

@@ -84,7 +84,8 @@ class Session:
             return False
         except SSL.Error as error:
             self._connection = None
-            reason, code = reason_of(error), self._verify_result.verify_code
+            reason = reason_of(error)
+            code = self._verify_result.verify_code
             self._outgoing.write(drain(connection))  # the alert
             raise (rejection(code) if code else failure(reason)) from None
         return True

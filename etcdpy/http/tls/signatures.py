@@ -18,7 +18,9 @@ PublicKey = rsa.RSAPublicKey | ec.EllipticCurvePublicKey | ed25519.Ed25519Public
 #: The upper limit is Go's: it bounds the time that one signature check can take.
 _RSA_BITS = range(2048, 8192 + 1)
 _CURVES = (ec.SECP256R1, ec.SECP384R1, ec.SECP521R1, ec.SECP224R1)
-_RSA_KEY, _EC_KEY, _ED25519 = "1.2.840.113549.1.1.1", "1.2.840.10045.2.1", "1.3.101.112"
+_RSA_KEY = "1.2.840.113549.1.1.1"
+_EC_KEY = "1.2.840.10045.2.1"
+_ED25519 = "1.3.101.112"
 _PSS = "1.2.840.113549.1.1.10"
 _SHA2 = (hashes.SHA256(), hashes.SHA384(), hashes.SHA512())
 _PKCS1 = {f"1.2.840.113549.1.1.{11 + index}": digest for index, digest in enumerate(_SHA2)}
@@ -47,7 +49,8 @@ def find_key(certificate: Certificate) -> PublicKey | None:
 def is_signed_by(certificate: Certificate, issuer: Certificate) -> bool:
     """Return whether the issuer's key made the signature, with a supported algorithm."""
     key = find_key(issuer)
-    signature, signed = certificate.signature, certificate.signed
+    signature = certificate.signature
+    signed = certificate.signed
     try:
         identifier, *parameters = certificate.algorithm.children()
         oid = identifier.oid()

@@ -72,7 +72,8 @@ async def _address_matches_hosts(source: str, hosts: Sequence[str]) -> bool:
 
     Slow lookups overlap, so one that hangs does not use up the time of the others.
     """
-    loop, untried = running_loop(), list(hosts)
+    loop = running_loop()
+    untried = list(hosts)
     pending = {loop.create_task(_has_name(source, hosts))}
     deadline_s = loop.time() + DNS_TIMEOUT_S  # `asyncio.timeout` needs a task; a handshake has none
     try:

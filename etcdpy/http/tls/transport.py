@@ -122,7 +122,8 @@ class TlsTransport(asyncio.Transport):
                 self._fail(error)
                 return
             self._early = self._incoming.read() + data[at + _INPUT_BYTES_MAX :]
-            self._is_shaking_hands, self._is_established = False, True
+            self._is_shaking_hands = False
+            self._is_established = True
             self._wake()  # first, so that a failure to send the ticket does not drop a request
             self._flush()
             return
@@ -175,9 +176,12 @@ class TlsTransport(asyncio.Transport):
         if protocol is None:
             self._receive_early(data)
             return
-        incoming, session = self._incoming, self.session
-        pieces, is_ended = [], False
-        at, size = incoming.write(data[:_INPUT_BYTES_MAX]), len(data)
+        incoming = self._incoming
+        session = self.session
+        pieces = []
+        is_ended = False
+        at = incoming.write(data[:_INPUT_BYTES_MAX])
+        size = len(data)
         while True:
             try:
                 piece = session.read(RECORD_BYTES_MAX)
@@ -240,13 +244,16 @@ class TlsTransport(asyncio.Transport):
         """Encrypt and send `data`, unless the connection is closing."""
         if self._is_closing or not data:
             return
-        session, outgoing, size = self.session, self._outgoing, len(data)
+        session = self.session
+        outgoing = self._outgoing
+        size = len(data)
         try:
             at = session.write(data[:RECORD_BYTES_MAX])
             if at == size:
                 self._raw.write(outgoing.read())
                 return
-            records, view = [outgoing.read()], memoryview(data)
+            records = [outgoing.read()]
+            view = memoryview(data)
             while at < size:
                 at += session.write(view[at : at + RECORD_BYTES_MAX])
                 records.append(outgoing.read())

@@ -43,7 +43,8 @@ class Verifier:
         verified = self.store.verify(presented, time.time())
         if self.is_server:
             return verified
-        leaf, host = verified.chain[0].names, host or ""
+        leaf = verified.chain[0].names
+        host = host or ""
         if text := describe_host_mismatch(leaf, host):
             code = RejectionReason.OTHER_ADDRESS if is_ip(host) else RejectionReason.OTHER_HOST
             raise rejection(code, text.removeprefix("x509: "))

@@ -91,7 +91,9 @@ class VerifyingContext(ssl.SSLContext):
         If OpenSSL rejects the server for a reason that Go may not share, the result is a new
         connection to the same address.
         """
-        family, address, timeout_s = sock.family, sock.getpeername(), sock.gettimeout()
+        family = sock.family
+        address = sock.getpeername()
+        timeout_s = sock.gettimeout()
         try:
             return super().wrap_socket(sock, server_hostname=server_hostname, **options)
         except ssl.SSLCertVerificationError as error:
@@ -118,7 +120,8 @@ class VerifyingContext(ssl.SSLContext):
 
     def _fetch_chain(self, sock: socket.socket, host: str) -> list[bytes]:
         """Return the certificates of a server, if they are valid. Raises: OSError."""
-        incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+        incoming = ssl.MemoryBIO()
+        outgoing = ssl.MemoryBIO()
         session = self._open(incoming, outgoing, host)
         while True:
             try:

@@ -135,7 +135,8 @@ def _parse(der: bytes) -> Certificate:
     basic = {each.tag: each for each in listed(_Id.BASIC_CONSTRAINTS)}
     is_ca = Tag.BOOLEAN in basic and basic[Tag.BOOLEAN].boolean()
     subtrees = {each.tag: _subtrees(each) for each in listed(_Id.NAME_CONSTRAINTS)}
-    permitted, excluded = subtrees.get(0xA0, ()), subtrees.get(0xA1, ())
+    permitted = subtrees.get(0xA0, ())
+    excluded = subtrees.get(0xA1, ())
     expect(_Id.NAME_CONSTRAINTS not in values or bool(permitted or excluded))
     understood = set(_Id)
     if not names:

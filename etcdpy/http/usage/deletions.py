@@ -104,12 +104,16 @@ class DeletionLog:
         self, deleter: Deleter, api: str, key: bytes, revision: int, log_index: int = 0
     ) -> None:
         """Count the deletion of one key towards a run, which is recorded if it becomes large."""
-        key, now_ms = key[: KEY_BYTES_MAX + 1], self.now_ms()
-        name, position = (deleter, api, family_of(key)), log_index or revision
+        key = key[: KEY_BYTES_MAX + 1]
+        now_ms = self.now_ms()
+        name = (deleter, api, family_of(key))
+        position = log_index or revision
         if name in self._runs and now_ms - self._runs[name].last_ms > RUN_GAP_MS:
             self._end_run(name)
         run = self._runs.pop(name, None) or _Run(key, revision, position, now_ms)
-        run.low, run.high, run.last_ms = min(run.low, key), max(run.high, key), now_ms
+        run.low = min(run.low, key)
+        run.high = max(run.high, key)
+        run.last_ms = now_ms
         run.keys_count += 1
         run.last = position
         if len(self._runs) >= RUNS_MAX:
@@ -137,7 +141,8 @@ class DeletionLog:
 
     def _evict(self) -> None:
         """Make room, so that a flood of small deletions cannot displace a larger one."""
-        quarter, oldest_ms = DELETIONS_MAX // 4, self.now_ms() - KEPT_MS
+        quarter = DELETIONS_MAX // 4
+        oldest_ms = self.now_ms() - KEPT_MS
         older = [each for each in self._deletions[:-quarter] if each.time_ms >= oldest_ms]
         older.sort(key=importance_of)
         self._deletions = older[-2 * quarter :] + self._deletions[-quarter:]

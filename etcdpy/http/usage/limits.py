@@ -127,7 +127,8 @@ class RateLimiter:
 
     def _next_delay_s(self, client: Client, delay_s_max: float) -> float:
         """Return the delay that spaces a client's rejections one token apart."""
-        bucket, now_s = self._find_bucket(client), self._clock()
+        bucket = self._find_bucket(client)
+        now_s = self._clock()
         assert bucket is not None
         turn_s = max(bucket.rejected_s, now_s) + bucket.interval_s
         bucket.rejected_s = min(turn_s, now_s + DELAY_S_MAX)

@@ -72,8 +72,10 @@ class Past:
             if began_ms == resolution.began_ms:
                 break
             # The next step begins first, so that a step that cannot be packed fails only once.
-            ended, time_ms = resolution.current, resolution.began_ms
-            resolution.current, resolution.began_ms = Interval(), began_ms
+            ended = resolution.current
+            time_ms = resolution.began_ms
+            resolution.current = Interval()
+            resolution.began_ms = began_ms
             if ended.duration_s:
                 resolution.steps.append(self._pack(time_ms, [ended]))
         self._resolutions[0].current.add(interval)

@@ -135,13 +135,15 @@ class Usage:
 
     def _choose_sample(self, account: Account, count: int) -> None:
         """Choose the next sample of an account that has had `count` requests."""
-        before, sampled = self._requests_before, self._sampled
+        before = self._requests_before
+        sampled = self._sampled
         stride = (before if before > sampled else sampled) // _SAMPLES_PER_TICK
         if stride > 1 and count < _EXACT_PER_ACCOUNT and self._exact_left:
             self._exact_left -= 1
             stride = 1
         if stride <= 1:
-            account.stride, account.due = 1, count + 1
+            account.stride = 1
+            account.due = count + 1
         else:  # a geometric gap: each request has the same chance, wherever the interval ends
             account.stride = stride
             account.due = count + 1 + int(log(1 - self._random()) / log(1 - 1 / stride))
@@ -248,7 +250,8 @@ class Usage:
         self._sent_to_watchers.clear()
 
     def _choose_event_gap(self) -> int:
-        before, sampled = self._event_bytes_before, self._event_bytes
+        before = self._event_bytes_before
+        sampled = self._event_bytes
         mean = (before if before > sampled else sampled) // _SAMPLES_PER_TICK
         return 0 if mean < _EVENT_GAP_BYTES_MIN else int(-mean * log(1 - self._random()))
 
@@ -276,14 +279,19 @@ class Usage:
         self._fold_events()
         self.v2_users.clear()
         self.v3_users.clear()
-        ended, now_s = self.current, self._clock()
+        ended = self.current
+        now_s = self._clock()
         ended.duration_s = now_s - self._began_s
-        self.current, self._began_s, self._snapshot = Interval(), now_s, None
+        self.current = Interval()
+        self._began_s = now_s
+        self._snapshot = None
         ended.complete()
         self._window.append(ended)
-        self._requests_before, self._sampled = ended.requests - ended.limited, 0
+        self._requests_before = ended.requests - ended.limited
+        self._sampled = 0
         self._event_bytes_before, self._event_bytes = self._event_bytes, 0
-        self._exact_left, self._deferred_bytes = _EXACT_PER_TICK, 0
+        self._exact_left = _EXACT_PER_TICK
+        self._deferred_bytes = 0
         self.event_bytes_left = self._choose_event_gap()
         self._add_to_history(Second(wall_ms // 1000 * 1000, ended.duration_s, ended.totals))
         self.past.add(ended, wall_ms)
