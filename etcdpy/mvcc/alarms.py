@@ -71,7 +71,8 @@ class AlarmRequest(V3Request):
 
 def read_alarm(data: bytes) -> AlarmRequest:
     """Decode an AlarmRequest. Raises: MalformedError."""
-    request, reader = AlarmRequest(), Reader(data, "AlarmRequest")
+    request = AlarmRequest()
+    reader = Reader(data, "AlarmRequest")
     while reader.next():
         field = reader.field
         if field == field_numbers.ALARM_COMMAND_IS_ON:

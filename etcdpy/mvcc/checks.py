@@ -142,7 +142,8 @@ def _collect_writes(branch: Sequence[V3Request | None]) -> BranchWrites:
             if interval.high is not None:
                 touched.delete(interval.low, interval.high)
     for inner in nested:
-        success, failure = _collect_writes(inner.success), _collect_writes(inner.failure)
+        success = _collect_writes(inner.success)
+        failure = _collect_writes(inner.failure)
         for key in success.puts | failure.puts:
             touched.put(key)
         touched.delete_all(success)

@@ -99,14 +99,17 @@ def decode(data: bytes) -> Command:
         raise ValueError(f"unknown command kind: {data[:1].hex() or 'none'}")
     kind = data[0]
     if data[1:3] == _ANONYMOUS:
-        message, user, auth_revision = data[3:], b"", 0
+        message = data[3:]
+        user = b""
+        auth_revision = 0
     else:
         auth_revision, at = read_varint(data, 1)
         size, begin = read_varint(data, at)
         end = begin + size
         if end > len(data):
             raise ValueError("the command is truncated")
-        message, user = data[end:], data[begin:end]
+        message = data[end:]
+        user = data[begin:end]
     request: V3Request | None = maybe_read_txn(message) if kind == TXN else None
     if request is None:
         request = _READERS[kind](message)

@@ -117,8 +117,10 @@ class Sweeper:
         return count
 
     def _begin(self) -> None:
-        store, revisions = self._store, self._store.revisions
-        self._goal, self._measuring = store.floor, None
+        store = self._store
+        revisions = self._store.revisions
+        self._goal = store.floor
+        self._measuring = None
         self._serial = revisions.begin(revisions.first)
         self._kept, self._end = revisions.begin(self._goal), revisions.begin(self._goal + 1)
         self._next_key = b"" if len(store.tombstones) else None
@@ -126,7 +128,8 @@ class Sweeper:
 
     def _discard(self, begin: int, end: int) -> None:
         """Discard the versions that the changes `[begin, end)` replaced, and old tombstones."""
-        store, kept = self._store, self._kept
+        store = self._store
+        kept = self._kept
         for serial in range(begin, end):
             link = store.history.link_of(serial)
             if 0 < link >> 2 < kept:
@@ -154,8 +157,10 @@ def _measure(store: Store, measured: int, total_bytes: int) -> Work[tuple[int, i
 
     The total already covers a sweep to `measured`, unless that is 0. No sweep may run meanwhile.
     """
-    goal, revisions = store.compacted, store.revisions
-    begin, kept = revisions.begin(measured), revisions.begin(goal)
+    goal = store.compacted
+    revisions = store.revisions
+    begin = revisions.begin(measured)
+    kept = revisions.begin(goal)
     measured_end = revisions.begin(measured + 1) if measured else begin
     for serial in range(begin, revisions.begin(goal + 1)):
         link = store.history.link_of(serial)

@@ -48,7 +48,8 @@ def choose_branch(
     store: Store, request: TxnRequest, revision: int, budget: WorkBudget
 ) -> Work[TxnBranch]:
     """Evaluate the comparisons at `revision` and return the chosen branches."""
-    succeeded, compared_count = True, 0
+    succeeded = True
+    compared_count = 0
     for compare in request.compare:
         compared_count += 1
         if not (yield from _holds(store, compare, revision, budget)):
@@ -66,7 +67,8 @@ def choose_branch(
 
 def _holds(store: Store, compare: Compare, revision: int, budget: WorkBudget) -> Work[bool]:
     """Return whether a comparison holds for every key in its range, which may be empty."""
-    interval, needs_value = compare.interval, compare.target == TARGET_VALUE
+    interval = compare.interval
+    needs_value = compare.target == TARGET_VALUE
     if interval.is_single:
         entry = store.find_entry(interval.low, revision)
         if entry is None:
@@ -131,9 +133,11 @@ def _is_met_by_unreadable(compare: Compare, error: UnreadableVersionError) -> bo
 
 def _is_met(compare: Compare, encoded_kv: bytes) -> bool:
     """Evaluate a comparison for one key. An unknown target counts as 0."""
-    target, number = compare.target, 0
+    target = compare.target
+    number = 0
     if target == TARGET_VALUE:
-        value, operand = value_of(encoded_kv), compare.operand
+        value = value_of(encoded_kv)
+        operand = compare.operand
         return is_in_order(compare.result, (value > operand) - (value < operand))
     if target == TARGET_VERSION:
         number = key_version(encoded_kv)

@@ -50,5 +50,7 @@ def count_revocation(store: Store, key_count: int) -> None:
 
 def carry_over(old: Store, new: Store) -> None:
     """Continue the counts in the store that replaces `old`."""
-    new.put_count, new.delete_count = old.put_count, old.delete_count
-    new.range_count, new.txn_count = old.range_count, old.txn_count
+    new.put_count = old.put_count
+    new.delete_count = old.delete_count
+    new.range_count = old.range_count
+    new.txn_count = old.txn_count

@@ -124,14 +124,16 @@ def new_tombstone(key: bytes, revision: int) -> bytes:
 
 def tombstones_of(kvs: list[bytes], revision: int) -> list[bytes]:
     """Encode tombstones for many keys in bulk. One command can delete a million keys."""
-    tail, found = KEY_VALUE_MOD_REVISION + varint(revision), []
+    tail = KEY_VALUE_MOD_REVISION + varint(revision)
+    found = []
     head, head_for = b"", 0  # neighbouring keys mostly have the same length
     for kv in kvs:
         begin = 2 if kv[1] < 0x80 else 3 if kv[2] < 0x80 else _skip_varint(kv, 3)
         size = kv[begin + 1]
         key = kv[begin : begin + 2 + size if size < 0x80 else _after_key(kv)]
         if len(key) != head_for:
-            head, head_for = RANGE_RESPONSE_KVS + varint(len(key) + len(tail)), len(key)
+            head = RANGE_RESPONSE_KVS + varint(len(key) + len(tail))
+            head_for = len(key)
         found.append(head + key + tail)
     return found
 
@@ -293,7 +295,8 @@ def _read_varint(kv: bytes, at: int) -> int:
     value = kv[at]
     if value < 0x80:
         return value
-    value, shift = value & 0x7F, 7
+    value = value & 0x7F
+    shift = 7
     while True:
         at += 1
         byte = kv[at]

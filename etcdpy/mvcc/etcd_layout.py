@@ -171,7 +171,8 @@ def _find_replaced(
 
     A sweep frees a link only after it has discarded the version that the link points to.
     """
-    found, (low, high) = _SerialSet(), serials
+    found = _SerialSet()
+    (low, high) = serials
     end = store.revisions.begin(revision + 1)
     begin = max(low, store.history.find_begin(end))
     while low < high and begin < end:
@@ -193,7 +194,8 @@ def _find(
     replaced = yield from _find_replaced(store, kept.at, (serial, newer), budget)
     while serial < end:
         run = yield from fetch_run(store, serial, end)  # at most a slice
-        versions, sub_revisions = run.versions, run.sub_revisions
+        versions = run.versions
+        sub_revisions = run.sub_revisions
         if serial < newer:
             selected = [
                 at
@@ -229,7 +231,8 @@ def _entry(version: bytes, sub_revision: int) -> tuple[bytes, bytes]:
     begin = 2
     while version[begin - 1] >= 0x80:
         begin += 1
-    key_bytes, at = version[begin + 1], begin + 2
+    key_bytes = version[begin + 1]
+    at = begin + 2
     if key_bytes >= 0x80:
         key_bytes, at = read_varint(version, begin + 1)
     at += key_bytes
@@ -238,7 +241,8 @@ def _entry(version: bytes, sub_revision: int) -> tuple[bytes, bytes]:
     while version[at + 1] >= 0x80:
         at += 1
     at += 3
-    revision, shift = version[at] & 0x7F, 7
+    revision = version[at] & 0x7F
+    shift = 7
     while version[at] >= 0x80:
         at += 1
         revision |= (version[at] & 0x7F) << shift

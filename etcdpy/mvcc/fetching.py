@@ -99,7 +99,10 @@ def load_some(
 
     Return where to continue, the cost, and whether that entry is still being read from disk.
     """
-    engine, at, cost, missing = store.engine, begin, 0, -1
+    engine = store.engine
+    at = begin
+    cost = 0
+    missing = -1
     end = min(len(entries), begin + keys_max * _SKIPPED_PER_KEY)
     may_evict = may_evict and len(entries) <= _EVICTING_COUNT_MAX
     while at < end and cost < keys_max:

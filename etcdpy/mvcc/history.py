@@ -47,8 +47,10 @@ class History:
     def add_all(self, serial: int, links: list[int]) -> None:
         """Like `add`, for consecutive serial numbers from `serial` on."""
         while links:
-            number, at = serial >> _BITS, serial & _MASK
-            some, links = links[: BLOCK_VERSIONS - at], links[BLOCK_VERSIONS - at :]
+            number = serial >> _BITS
+            at = serial & _MASK
+            some = links[: BLOCK_VERSIONS - at]
+            links = links[BLOCK_VERSIONS - at :]
             if max(some) >> 2 >> _BITS < number:  # all point out of the block
                 block = self._blocks.get(number) or self._new_block(number)
                 words = [(link >> 1) << _OUTER_SHIFT | link & 3 for link in some]
@@ -68,7 +70,8 @@ class History:
 
     def list_previous(self, begin: int, end: int) -> list[int]:
         """Return the previous serial number of each version in `[begin, end)`, within one block."""
-        block, at = self._blocks.get(begin >> _BITS), begin & _MASK
+        block = self._blocks.get(begin >> _BITS)
+        at = begin & _MASK
         count = min(end - begin, BLOCK_VERSIONS - at)
         if block is None:
             return [0] * count
@@ -92,7 +95,8 @@ class History:
         while True:
             self.step_count += 1
             word = self._word(serial)
-            pointer, distance = word >> _OUTER_SHIFT, word >> 2 & _MASK
+            pointer = word >> _OUTER_SHIFT
+            distance = word >> 2 & _MASK
             if distance and pointer >> 1 < limit:
                 pointer = (serial - distance) << 1 | word >> 1 & 1
             serial = pointer >> 1

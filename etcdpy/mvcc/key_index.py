@@ -85,7 +85,8 @@ class KeyIndex:
 
     def replace_found(self, entry: bytes, serial: int) -> int:
         """Replace the entry that the preceding `find` returned, and return its serial number."""
-        part_index, at = self._part_index, self._at
+        part_index = self._part_index
+        at = self._at
         serials = self._serials[part_index]
         replaced = serials[at]
         self._newest[part_index] = serials[at] = serial
@@ -99,7 +100,8 @@ class KeyIndex:
         if part_index == len(self._last_keys):
             self._append(key, entry, serial)
             return
-        part, serials = self._parts[part_index], self._serials[part_index]
+        part = self._parts[part_index]
+        serials = self._serials[part_index]
         part.insert(self._at, entry)
         serials.insert(self._at, serial)
         self._newest[part_index] = serial
@@ -136,18 +138,21 @@ class KeyIndex:
             return
         first = key_of(entries[0])
         part_index = min(bisect_left(self._last_keys, first), len(self._parts) - 1)
-        part, numbers = self._parts[part_index], self._serials[part_index]
+        part = self._parts[part_index]
+        numbers = self._serials[part_index]
         at = _index_in(part, first)
         if at < len(part) and key_of(part[at]) <= key_of(entries[-1]):
             self._merge(entries, serials)
             return
-        part[at:at], numbers[at:at] = entries, serials
+        part[at:at] = entries
+        numbers[at:at] = serials
         self._count += len(entries)
         self._replace_parts(part_index, part_index + 1, part, numbers)
 
     def _merge(self, entries: list[bytes], serials: "array[int]") -> None:
         """Like `add_all`, for entries that have existing keys between them."""
-        keys, begin = list(map(key_of, entries)), 0
+        keys = list(map(key_of, entries))
+        begin = 0
         while begin < len(keys):
             part_index = bisect_left(self._last_keys, keys[begin])
             if part_index == len(self._parts):
@@ -184,7 +189,8 @@ class KeyIndex:
             low, high = len(entries) * number // count, len(entries) * (number + 1) // count
             parts.append(untracked(entries[low:high]))
             numbers.append(serials[low:high])
-        self._parts[begin:end], self._serials[begin:end] = parts, numbers
+        self._parts[begin:end] = parts
+        self._serials[begin:end] = numbers
         self._newest[begin:end] = [max(each) for each in numbers]
         self._last_keys[begin:end] = [key_of(part[-1]) for part in parts]
 
@@ -212,7 +218,8 @@ class KeyIndex:
         part_index = bisect_left(self._last_keys, low)
         if part_index == len(self._last_keys):
             return None
-        next_key, serials = self._last_keys[part_index] + b"\0", self._serials[part_index]
+        next_key = self._last_keys[part_index] + b"\0"
+        serials = self._serials[part_index]
         if self._newest[part_index] < limit:
             self._remove_span(part_index, 0, len(serials))
         else:
@@ -261,7 +268,8 @@ class KeyIndex:
     def changed(self, low: bytes, high: bytes | None, limit: int) -> list[int]:
         """Return the serial numbers at or after `limit` of the keys in `[low, high)`."""
         found: list[int] = []
-        first, count = bisect_left(self._last_keys, low), len(self._parts)
+        first = bisect_left(self._last_keys, low)
+        count = len(self._parts)
         last = count if high is None else bisect_left(self._last_keys, high)
         for part_index in range(first, min(last + 1, count)):
             if self._newest[part_index] >= limit:
@@ -275,8 +283,10 @@ class KeyIndex:
 
     def bound(self, low: bytes, high: bytes | None, limit: int, keys_max: int) -> bytes | None:
         """Lower `high` so that `changed` and `count` cost about as much as `keys_max` keys."""
-        cost, cost_max = 0, keys_max * _SKIPPED_PER_KEY
-        first, count = bisect_left(self._last_keys, low), len(self._parts)
+        cost = 0
+        cost_max = keys_max * _SKIPPED_PER_KEY
+        first = bisect_left(self._last_keys, low)
+        count = len(self._parts)
         for part_index in range(
             first, count if high is None else bisect_left(self._last_keys, high)
         ):

@@ -29,7 +29,8 @@ def maybe_transact(store: Store, write: SingleKeyTxn, is_awaited: bool) -> Resul
             check_put(store, operation)
         except V3Error:  # it counts only if the comparison holds, which the general path decides
             return None
-    entry, number = store.live.find(key), 0
+    entry = store.live.find(key)
+    number = 0
     if entry is not None:
         if size_of(entry) > REPLACED_BYTES_MAX:
             return None

@@ -127,7 +127,8 @@ class KVStateMachine:
             raise
 
     def _apply(self, command: Command, position: EntryPosition) -> Result | Progress:
-        store, result = self.store, self._result
+        store = self.store
+        result = self._result
         if result is None:
             if store.writes and not self.hub.on_changes(store):
                 return UNFINISHED
@@ -152,7 +153,8 @@ class KVStateMachine:
 
     def _execute(self, command: Command, position: EntryPosition) -> Result | None:
         """Run one step of a command; return its result, or None if it is not finished."""
-        request, store = command.decoded, self.store
+        request = command.decoded
+        store = self.store
         if self._work is None:
             if store.users.is_enabled and not self._authorize(command):
                 return None

@@ -108,7 +108,8 @@ class RangeCursor:
                 self.unpin()
                 check_revision(store, self._revision, store.revision)
             self._advance(store)
-        part, size = self._part, 0
+        part = self._part
+        size = 0
         for count, encoded_kv in enumerate(part, 1):
             size += len(encoded_kv)
             if size >= PART_BYTES:
@@ -127,7 +128,8 @@ class RangeCursor:
             self._reread(store)
         if not self._entries and self._low is not None:
             self._read_page(store, self._low)
-        entries, keys_max = self._entries, PART_BYTES // BYTES_PER_KEY
+        entries = self._entries
+        keys_max = PART_BYTES // BYTES_PER_KEY
         count, _, _ = load_some(store, entries, 0, keys_max, not request.keys_only)
         self._part += map(metadata_of, entries[:count]) if request.keys_only else entries[:count]
         del entries[:count]
@@ -148,7 +150,8 @@ class RangeCursor:
     def _read_page(self, store: Store, low: bytes) -> None:
         request = self._request
         page = store.page(low, request.interval.high, self._revision, KEYS_PER_SLICE)
-        entries, self._low = page.kvs, page.next_key
+        entries = page.kvs
+        self._low = page.next_key
         if not self._is_counted:
             self.count += len(entries)
         if request.count_only:
@@ -156,6 +159,8 @@ class RangeCursor:
         elif request.limit > 0:
             entries = entries[: request.limit - self._taken_count]
         self._taken_count += len(entries)
-        self._entries, self._page_low, self._page_count = entries, low, len(entries)
+        self._entries = entries
+        self._page_low = low
+        self._page_count = len(entries)
         if self._is_counted and (request.count_only or 0 < request.limit <= self._taken_count):
             self._low = None

@@ -52,7 +52,8 @@ def read_range(
 
     With `in_write`, the result has stubs even if sorting had to load the values.
     """
-    interval, selection = request.interval, Selection(request)
+    interval = request.interval
+    selection = Selection(request)
     low: bytes | None = None if interval.is_single or interval.is_empty else interval.low
     if interval.is_single:
         entry = store.find_entry(interval.low, revision)
@@ -137,7 +138,8 @@ class Selection:
 
     def set_count(self, count: int) -> None:
         """Set the number of keys in the range, which `take` then no longer counts."""
-        self._count, self._is_counted = count, True
+        self._count = count
+        self._is_counted = True
 
     def count_kept(self, count: int) -> int:
         """Return how many entries are collected at most, if the range has `count` keys."""
@@ -184,7 +186,8 @@ class Selection:
 
     def result(self, revision: int) -> RangeResult:
         """Return the result, with `revision` for the response header."""
-        kvs, limit = self._kvs, self._request.limit
+        kvs = self._kvs
+        limit = self._request.limit
         more = 0 < limit < len(kvs)
         if more:
             kvs = kvs[:limit]
@@ -202,11 +205,14 @@ _SORT_KEYS: Final[dict[int, Callable[[bytes], Any]]] = {
 
 def _filter_of(request: RangeRequest) -> Callable[[bytes], bool]:
     """Return a predicate for the request's revision filters."""
-    min_mod, max_mod = request.min_mod_revision, request.max_mod_revision
-    min_create, max_create = request.min_create_revision, request.max_create_revision
+    min_mod = request.min_mod_revision
+    max_mod = request.max_mod_revision
+    min_create = request.min_create_revision
+    max_create = request.max_create_revision
 
     def is_wanted(encoded_kv: bytes) -> bool:
-        modified, created = mod_revision(encoded_kv), create_revision(encoded_kv)
+        modified = mod_revision(encoded_kv)
+        created = create_revision(encoded_kv)
         return (
             (not min_mod or modified >= min_mod)
             and (not max_mod or modified <= max_mod)

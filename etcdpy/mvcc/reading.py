@@ -45,7 +45,8 @@ class ReadOperation:
         and `close` afterwards. The result of a write that has just been applied can stand in for
         a request. It is `result` at once, so `step` must not be called.
         """
-        now, budget = store.revision, WorkBudget(slice_keys, loads_values)
+        now = store.revision
+        budget = WorkBudget(slice_keys, loads_values)
         self.result = Result(now)
         self.store = store
         self._loads_values = loads_values

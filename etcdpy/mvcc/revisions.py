@@ -38,7 +38,8 @@ class Revisions:
 
     def list_between(self, begin: int, end: int) -> list[int]:
         """Return the revision of each change with a serial number in `[begin, end)`."""
-        revisions, serials = self._revisions, self._serials
+        revisions = self._revisions
+        serials = self._serials
         found: list[int] = []
         for at in range(bisect_right(serials, begin) - 1, bisect_right(serials, end - 1)):
             is_last = at + 1 == len(serials)

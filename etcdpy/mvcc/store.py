@@ -196,7 +196,8 @@ class Store:
             serials += self.tombstones.serials(low, len(tombstones))
             keys = [key_of(entry) for entry in page]
             order = sorted(range(len(page)), key=keys.__getitem__)[:keys_max]
-            page, serials = [page[at] for at in order], [serials[at] for at in order]
+            page = [page[at] for at in order]
+            serials = [serials[at] for at in order]
         found: list[bytes] = []
         limit = self.revisions.begin(revision + 1)
         steps_max = self.history.step_count + keys_max * STEPS_PER_KEY
@@ -293,7 +294,9 @@ class Store:
 
         Do nothing and return False if the range of the keys has a live or a deleted key.
         """
-        low, high, first_serial = keys[0], keys[-1] + b"\0", self.engine.queue.end
+        low = keys[0]
+        high = keys[-1] + b"\0"
+        first_serial = self.engine.queue.end
         if self.live.page(low, high, 1) or self.tombstones.page(low, high, 1):
             return False
         heads = first_heads(keys, self.revision + 1)
@@ -318,7 +321,8 @@ class Store:
 
     def _insert(self, key: bytes, previous: bytes | None, version: bytes, entry: bytes) -> None:
         """Make a version the newest one of the key that `live.find` has just looked for."""
-        serial, link = self.engine.queue.end, 0
+        serial = self.engine.queue.end
+        link = 0
         if previous is not None:
             link = self.live.replace_found(entry, serial) << 2
         else:
@@ -333,7 +337,9 @@ class Store:
 
         For a key that does not exist this still writes a tombstone, which only a restore needs.
         """
-        previous, serial, link = self.live.find(key), self.engine.queue.end, IS_TOMBSTONE
+        previous = self.live.find(key)
+        serial = self.engine.queue.end
+        link = IS_TOMBSTONE
         if previous is not None:
             self._detach(key, previous)
             link |= self.live.found_serial() << 2
@@ -349,7 +355,8 @@ class Store:
         """Delete up to `keys_max` keys of a range in the next revision; return their entries."""
         page = self.live.page(low, high, keys_max)
         if page:
-            tombstones, first_serial = tombstones_of(page, self.revision + 1), self.engine.queue.end
+            tombstones = tombstones_of(page, self.revision + 1)
+            first_serial = self.engine.queue.end
             if self.leases:
                 for entry in select_maybe_leased(page):
                     self._detach(key_of(entry), entry)
@@ -403,7 +410,8 @@ class Store:
         for entry in self.replaced:
             if entry is not None and entry[0] == STUB:
                 self.engine.cache.discard(serial_of(entry))
-        self.writes, self.replaced = [], []
+        self.writes = []
+        self.replaced = []
 
     def end_lease(self, id_: int) -> None:
         """Remove a lease at the next `commit`. Its keys must already be deleted."""

@@ -34,7 +34,8 @@ def put(
     store: Store, request: PutRequest, budget: WorkBudget, values: ResponseValues | None
 ) -> Work[PutResult]:
     """Set a key in the next revision. The request must have passed `check_put`."""
-    value, lease = request.value, request.lease
+    value = request.value
+    lease = request.lease
     if request.ignore_value or request.ignore_lease:
         entry = store.live.find(request.key)
         assert entry is not None
@@ -82,11 +83,13 @@ def delete_range(
     """
     interval = request.interval
     previous: list[bytes] = []
-    deleted, has_prev_kvs = 0, request.prev_kv and values is not None
+    deleted = 0
+    has_prev_kvs = request.prev_kv and values is not None
     if interval.is_single and store.live.find(interval.low) is not None:
         entry = store.delete(interval.low)
         assert entry is not None
-        deleted, previous = 1, [entry] if has_prev_kvs else []
+        deleted = 1
+        previous = [entry] if has_prev_kvs else []
         if budget.spend(size_of(entry) // BYTES_PER_KEY):
             yield
     low: bytes | None = None if interval.is_empty or interval.is_single else interval.low
@@ -151,7 +154,8 @@ def _perform(
 ) -> Work[TxnResult]:
     """Execute the chosen branch. `revision` is the revision to read, or 0 during a write."""
     responses: list[Result] = []
-    operations, inner = branch.operations, iter(branch.nested)
+    operations = branch.operations
+    inner = iter(branch.nested)
     plain_result = PutResult(store.revision + 1, None)  # shared, so that it is encoded only once
     if len(operations) >= BULK_PUTS_MIN:
         done_count = yield from _create_leading(store, operations, budget)

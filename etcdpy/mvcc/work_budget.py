@@ -65,7 +65,8 @@ def sort(
     items: Collection[T], budget: WorkBudget, key: Callable[[T], Any], *, descending: bool = False
 ) -> Work[list[T]]:
     """Sort the items stably, yielding between steps. `descending` sorts in descending order."""
-    rest, runs = iter(items), []
+    rest = iter(items)
+    runs = []
     while run := list(islice(rest, budget.keys_per_slice)):
         run.sort(key=key, reverse=descending)
         runs.append(run)
@@ -87,7 +88,8 @@ def sort_by_content(
 ) -> Work[list[bytes]]:
     """Sort like `sort`, for a `key` function that copies up to a megabyte per item."""
     runs: list[list[bytes]] = []
-    begin, longest = 0, 1
+    begin = 0
+    longest = 1
     while run := kvs[begin : begin + budget.keys_per_slice]:
         del run[count_fitting(run, budget) :]
         begin += len(run)

@@ -83,7 +83,9 @@ class UserRequest(V3Request):
 
 def read_user_request(data: bytes) -> UserRequest:
     """Decode a UserRequest. Raises: MalformedError."""
-    request, reader, action = UserRequest(Action.ENABLE), Reader(data, "UserRequest"), 0
+    request = UserRequest(Action.ENABLE)
+    reader = Reader(data, "UserRequest")
+    action = 0
     while reader.next():
         field = reader.field
         if field == field_numbers.AUTH_COMMAND_ACTION:

@@ -140,7 +140,8 @@ class Users:
 
 def users_of(records: Iterable[Sequence[Any]]) -> Users:
     """Restore the state from the output of `Users.records`. Raises: ValueError, TypeError."""
-    found, counts = Users(), [0, 0]
+    found = Users()
+    counts = [0, 0]
     for kind, *record in records:
         if kind == _HEADER:
             found.is_enabled, found.revision, found.since, *counts = record

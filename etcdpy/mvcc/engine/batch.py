@@ -84,7 +84,8 @@ def encode_batch(batch: Batch) -> EncodedBatch:
 
 def encode_block(table: BlockTable, entries: list[bytes]) -> bytes:
     """Return an index block."""
-    packed_table, packed_entries = msgpack.packb(list(table)), msgpack.packb(entries)
+    packed_table = msgpack.packb(list(table))
+    packed_entries = msgpack.packb(entries)
     header = BLOCK_HEADER.pack(
         len(packed_table), len(packed_entries), crc32(packed_table), crc32(packed_entries)
     )

@@ -123,10 +123,12 @@ class CopyVerifier:
 
 def find_damaged(number: int, offset: int, data: bytes, table: BlockTable) -> list[Record]:
     """Return the damaged records, also dead ones, of a block whose `data` was read at `offset`."""
-    checksum, sizes = checksum_function(table.is_crc32c), table.sizes
+    checksum = checksum_function(table.is_crc32c)
+    sizes = table.sizes
     if decode_records(data, sizes, bytearray(len(sizes)), table.serials, checksum) is not None:
         return []
-    found, end = [], 0
+    found = []
+    end = 0
     for at, serial in enumerate(table.serials):
         begin, end = end, end + CHECKSUM_BYTES + sizes[at]
         if decode_record(data, begin, end, serial, checksum) is None:

@@ -68,7 +68,9 @@ def complete_records(reader: Reader, state: FileState, records: bytes) -> bytes:
 
     Raises: the reader's errors, also if a retained value is lost.
     """
-    parts, dead, kept_bytes = [], state.dead_marks(), 0
+    parts = []
+    dead = state.dead_marks()
+    kept_bytes = 0
     for position, (record, _, entry) in enumerate(read_index(reader, state)):
         if record.offset + record.size <= len(records):
             kept_bytes += record.size
@@ -135,13 +137,15 @@ class IndexBuilder:
         for record, sub_revision, entry in earlier:
             lineage.note(record.serial, sub_revision, entry)
         is_crc32c, serials = self._find_serials(versions, lineage.place, clues)
-        table, size_bytes = BlockTable(is_crc32c, [], [], [], []), 0
+        table = BlockTable(is_crc32c, [], [], [], [])
+        size_bytes = 0
         for at, (_, version) in enumerate(versions):
             lineage.append(table, serials[at], version)
             size_bytes += len(version)
             if size_bytes >= BATCH_BYTES or len(table.serials) >= BATCH_VERSIONS or at == count - 1:
                 self._add(table, self._encode(table))
-                table, size_bytes = BlockTable(is_crc32c, [], [], [], []), 0
+                table = BlockTable(is_crc32c, [], [], [], [])
+                size_bytes = 0
         self.guessed_count = lineage.guessed_count
 
     def _find_serials(
@@ -159,7 +163,8 @@ class IndexBuilder:
 
     def _split_records(self) -> Iterator[tuple[int, bytes]]:
         """Yield the checksum and the version of each remaining record, without verifying them."""
-        records, offset = self._records, self._offset
+        records = self._records
+        offset = self._offset
         while offset + CHECKSUM_BYTES < len(records):
             begin = offset + CHECKSUM_BYTES
             size, body = read_varint(records, begin + 1)
@@ -170,7 +175,9 @@ class IndexBuilder:
 
     def _encode(self, table: BlockTable) -> bytes:
         """Return the block for the next records."""
-        entries, checksum, end = [], checksum_function(table.is_crc32c), self._offset
+        entries = []
+        checksum = checksum_function(table.is_crc32c)
+        end = self._offset
         for at, serial in enumerate(table.serials):
             begin, end = end, end + CHECKSUM_BYTES + table.sizes[at]
             version = decode_record(self._records, begin, end, serial, checksum)
@@ -240,14 +247,17 @@ class _Lineage:
     def note(self, serial: int, sub_revision: int, entry: bytes) -> None:
         """Take note of the next version."""
         key, self._revision, number, _ = read_key_metadata(entry)
-        self.serial, self._sub_revision = serial, sub_revision
+        self.serial = serial
+        self._sub_revision = sub_revision
         if key in self._previous:
             self._previous[key] = serial << 2 | (0 if number else FOLLOWS_TOMBSTONE)
 
     def append(self, table: BlockTable, serial: int, version: bytes) -> None:
         """Add the next version to a table."""
         key, revision, number, _ = read_key_metadata(version)
-        link, distance, sub_revision = self._previous[key], serial - self.serial, 0
+        link = self._previous[key]
+        distance = serial - self.serial
+        sub_revision = 0
         if not number:
             link |= IS_TOMBSTONE
         elif link and number == 1:  # the tombstone itself may have been compacted

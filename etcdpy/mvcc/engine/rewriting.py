@@ -25,7 +25,8 @@ def choose_rewrite(files: Sequence[VersionFile]) -> list[VersionFile]:
         if not is_candidate or retained_bytes + size > FILE_BYTES:
             if _is_due(group):
                 return group
-            group, retained_bytes = [], 0
+            group = []
+            retained_bytes = 0
         if is_candidate:
             group.append(file)
             retained_bytes += size

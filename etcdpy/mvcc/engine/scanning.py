@@ -44,7 +44,9 @@ class IndexBlock(NamedTuple):
 
 def read_blocks(reader: Reader, state: FileState) -> Iterator[IndexBlock]:
     """Yield the index blocks of a file."""
-    name, offset, left = index_name(state.number), 0, state.version_count
+    name = index_name(state.number)
+    offset = 0
+    left = state.version_count
     while left > 0:
         table, entries = _read_block(reader, name, offset, None if offset else state.fingerprint)
         if len(table.serials) > left:
@@ -112,7 +114,8 @@ def read_batches(
     reader: Reader, states: Iterable[FileState], recover: Recover | None = None
 ) -> Iterator[Batch]:
     """Yield the retained versions of some files. Each batch but the last is at least half full."""
-    batch, size_bytes = new_batch(), 0
+    batch = new_batch()
+    size_bytes = 0
     for state in states:
         for part in _read_retained(reader, state, recover):
             batch.serials.extend(part.serials)
@@ -124,14 +127,18 @@ def read_batches(
             # Half is enough, so that repeated rewrites do not make batches ever larger.
             if 2 * size_bytes >= BATCH_BYTES or 2 * len(batch.serials) >= BATCH_VERSIONS:
                 yield batch
-                batch, size_bytes = new_batch(), 0
+                batch = new_batch()
+                size_bytes = 0
     if batch.serials:
         yield batch
 
 
 def _read_retained(reader: Reader, state: FileState, recover: Recover | None) -> Iterator[Batch]:
     """Yield the retained versions of each block of a file."""
-    name, dead, first, offset = versions_name(state.number), state.dead_marks(), 0, 0
+    name = versions_name(state.number)
+    dead = state.dead_marks()
+    first = 0
+    offset = 0
     if dead.find(0) < 0:
         return
     for block in read_blocks(reader, state):
@@ -141,12 +148,14 @@ def _read_retained(reader: Reader, state: FileState, recover: Recover | None) ->
         marks = dead[first : first + count]
         if 0 in marks:
             entries = read_entries(reader, state.number, block.entries)
-            data, checksum = reader.read(name, offset, size), checksum_function(table.is_crc32c)
+            data = reader.read(name, offset, size)
+            checksum = checksum_function(table.is_crc32c)
             kept = [not is_dead for is_dead in marks]
             serials = list(compress(table.serials, kept))
             versions = decode_records(data, table.sizes, marks, serials, checksum)
             if versions is None:
-                versions, end = [], 0
+                versions = []
+                end = 0
                 for at, serial in enumerate(table.serials):
                     begin, end = end, end + CHECKSUM_BYTES + table.sizes[at]
                     if marks[at]:

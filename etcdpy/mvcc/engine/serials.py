@@ -90,7 +90,8 @@ def _find_lowest(
     versions: Sequence[tuple[int, bytes]], is_crc32c: bool, place: Place, end_serial: int
 ) -> list[Place] | None:
     """Return the lowest ascending serial numbers after `place` that match the checksums."""
-    checksum, places = checksum_function(is_crc32c), []
+    checksum = checksum_function(is_crc32c)
+    places = []
     inverses: dict[int, Inverse] = {}  # by the size of the version
     for stored, version in versions:
         low_bits = (place.serial + 1) % _PERIOD
@@ -136,6 +137,7 @@ def _read_successors(
 
 def _stretch(places: list[Place], last_serial: int) -> list[int]:
     """Return the serial numbers after the first place, with a gap that ends them at the last."""
-    surplus, positions = last_serial - places[-1].serial, range(1, len(places))
+    surplus = last_serial - places[-1].serial
+    positions = range(1, len(places))
     gap = max(positions, key=lambda at: places[at].revision - places[at - 1].revision)
     return [places[at].serial + (surplus if at >= gap else 0) for at in positions]

@@ -144,7 +144,8 @@ class VersionFile:
 
     def add_table(self, table: BlockTable) -> None:
         """Record the versions of the next index block."""
-        serials, count = table.serials, len(self._dead)
+        serials = table.serials
+        count = len(self._dead)
         if not count:
             self.first = self.end = serials[0]
             self._is_crc32c = table.is_crc32c
@@ -156,7 +157,8 @@ class VersionFile:
             self._sub_revisions = array("I", [0]) * count
         if self._sub_revisions is not None:
             self._sub_revisions.fromlist(table.sub_revisions)
-        offset, offsets = self.size_bytes, []
+        offset = self.size_bytes
+        offsets = []
         for size in table.sizes:
             offset += CHECKSUM_BYTES + size
             offsets.append(offset)
@@ -236,8 +238,10 @@ class VersionFile:
 
         The file is sealed, because the disk may hold more of it. Raises: ValueError.
         """
-        self.fingerprint, self.is_sealed = state.fingerprint, True
-        self._dead, self._packed_dead = state.dead_marks(), state.dead
+        self.fingerprint = state.fingerprint
+        self.is_sealed = True
+        self._dead = state.dead_marks()
+        self._packed_dead = state.dead
         end = 0
         while (begin := self._dead.find(1, end)) >= 0:
             end = self._dead.find(0, begin)
@@ -288,7 +292,8 @@ class VersionFile:
 
     def list_sizes(self, begin: int, end: int, max_count: int) -> SizeRun:
         """Return the sizes of the first retained versions with serial numbers in `[begin, end)`."""
-        offsets, low = self._offsets, self.position_of(begin)
+        offsets = self._offsets
+        low = self.position_of(begin)
         high = min(self.position_of(end), low + max_count)
         run = SizeRun([], [], self.serial_at(high - 1) + 1 if low < high else min(end, self.end))
         for position in range(low, high):
@@ -306,7 +311,9 @@ class VersionFile:
         Raises: CacheMissError, or the errors of `reader` and `recover`.
         """
         max_bytes, max_count = limits
-        offsets, dead, stop = self._offsets, self._dead, self.position_of(end)
+        offsets = self._offsets
+        dead = self._dead
+        stop = self.position_of(end)
         low = dead.find(0, self.position_of(begin), stop)
         if low < 0:
             return Run([], [], [], min(end, self.end))
@@ -332,7 +339,8 @@ class VersionFile:
 
 def _compress(marks: bytearray) -> Iterator[bytes | None]:
     """Yield None after each step, and finally the compressed marks."""
-    compressor, packed = zlib.compressobj(1), b""
+    compressor = zlib.compressobj(1)
+    packed = b""
     for begin in range(0, len(marks), _PACK_VERSIONS):
         if begin:
             yield None

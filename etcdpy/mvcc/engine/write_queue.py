@@ -129,12 +129,15 @@ class WriteQueue:
     def read_run(self, begin: int, end: int, max_bytes: int, max_count: int) -> Run:
         """Return the first retained versions with serial numbers in `[begin, end)`."""
         batch = self.batch_of(begin)
-        serial, stop = begin, min(end, begin + max_count, batch.first + len(batch.versions))
+        serial = begin
+        stop = min(end, begin + max_count, batch.first + len(batch.versions))
         low, high = begin - batch.first, stop - batch.first
         whole = batch.versions[low:high]
         if begin < stop and all(whole) and sum(map(len, whole)) <= max_bytes:
             return Run(list(range(begin, stop)), batch.sub_revisions[low:high], whole, stop)
-        serials, sub_revisions, versions = [], [], []
+        serials = []
+        sub_revisions = []
+        versions = []
         while serial < stop and max_bytes > 0:
             version = batch.versions[serial - batch.first]
             if version:

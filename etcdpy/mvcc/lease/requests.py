@@ -87,7 +87,8 @@ class LeaseCheckpoint(FencedLeaseRequest):
 
 def read_lease_grant(data: bytes) -> LeaseGrant:
     """Decode a LeaseGrant. Raises: MalformedError."""
-    request, reader = LeaseGrant(), Reader(data, "LeaseGrantRequest")
+    request = LeaseGrant()
+    reader = Reader(data, "LeaseGrantRequest")
     while reader.next():
         if reader.field == field_numbers.LEASE_GRANT_REQUEST_TTL:
             request.ttl_s = reader.number("TTL")
@@ -115,7 +116,8 @@ def read_lease_checkpoint(data: bytes) -> LeaseCheckpoint:
 
 def _read_fenced(request: FencedLeaseRequest, data: bytes) -> int:
     """Decode the common fields into `request`, and return the remaining TTL (field 4)."""
-    reader, remaining_s = Reader(data, "LeaseRevokeRequest"), 0
+    reader = Reader(data, "LeaseRevokeRequest")
+    remaining_s = 0
     while reader.next():
         field = reader.field
         if field == field_numbers.LEASE_COMMAND_ID:

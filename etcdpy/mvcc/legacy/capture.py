@@ -125,9 +125,11 @@ class LegacyCapture:
 
     def _versions(self, low: bytes) -> Iterator[SnapshotRow]:
         """Yield the VERSIONS rows of the next page of keys."""
-        store, first_serial = self._store, self._store.revisions.begin(self._first)
+        store = self._store
+        first_serial = self._store.revisions.begin(self._first)
         page = store.page(low, None, self._base, ROW_ITEMS_MAX)
-        entries, places = [], []
+        entries = []
+        places = []
         for entry in page.kvs:
             if entry[0] == REFERENCE:
                 serial = serial_of(entry)
@@ -196,7 +198,8 @@ class Verifier:
             self._counts[kind] += 1 if kind in (START, END, PAUSE) else len(row[1])
             if kind == START:
                 _, _, first = row
-                self._first, self._revision = first, first - 1
+                self._first = first
+                self._revision = first - 1
             elif kind == CHANGES:
                 self._check_changes(row[1])
             elif kind == VERSIONS and self._has_replaced_versions:
@@ -241,7 +244,8 @@ def _parts(versions: Iterable[bytes]) -> Iterator[list[bytes]]:
     for version in versions:
         if part and (len(part) == ROW_ITEMS_MAX or size_bytes + len(version) > ROW_BYTES_MAX):
             yield part
-            part, size_bytes = [], 0
+            part = []
+            size_bytes = 0
         part.append(version)
         size_bytes += len(version)
     if part:

@@ -34,7 +34,8 @@ class LegacyRows:
     def feed(self, row: Sequence[Any]) -> None:
         """Take a row other than START and END."""
         if row[0] == VERSIONS:
-            versions, sub_revisions = row[1], row[2]
+            versions = row[1]
+            sub_revisions = row[2]
             self._hold_versions(versions, sub_revisions)
         elif row[0] == CHANGES:
             self._add_held_versions()
@@ -70,7 +71,8 @@ class LegacyRows:
 
     def _add_held_versions(self) -> None:
         for number in sorted(self._groups):
-            versions, sub_revisions = self._groups.pop(number), self._sub_revisions.pop(number)
+            versions = self._groups.pop(number)
+            sub_revisions = self._sub_revisions.pop(number)
             revisions = [mod_revision(version) for version in versions]
             for _, sub_revision, version in sorted(
                 zip(revisions, sub_revisions, versions, strict=True)

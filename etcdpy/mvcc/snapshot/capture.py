@@ -71,7 +71,8 @@ class Capture:
 
     def closing_rows(self) -> Iterator[SnapshotRow]:
         """Yield the manifest. The store may have changed since `final_rows`."""
-        engine, end = self._store.engine, self.end_serial
+        engine = self._store.engine
+        end = self.end_serial
         assert engine.queue.first >= end, "the snapshot's versions have not been written"
         self.manifest = [file.state(end) for file in engine.files if file.first < end]
         return iter(manifest_rows(self.manifest))
@@ -105,7 +106,8 @@ class Verifier:
 
     def finish(self) -> None:
         """Raise ContentError if a row is missing."""
-        totals, kinds = self._totals, (START, LEASES, USERS, ALARMS, TOTALS, FILE, END)
+        totals = self._totals
+        kinds = (START, LEASES, USERS, ALARMS, TOTALS, FILE, END)
         expected = (1, totals.leases, totals.auth_records, totals.alarms, 1, self._file_count, 1)
         for kind, count in zip(kinds, expected, strict=True):
             if self._counts[kind] != count:

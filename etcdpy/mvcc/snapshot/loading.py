@@ -90,11 +90,16 @@ class IndexLoader:
 
     def _load_changes(self, table: BlockTable) -> None:
         """Add the links and the revisions of a block's available changes."""
-        history, revisions = self._store.history, self._store.revisions
-        first, roles, count = self._first_serial, self._roles, self._begun_count
+        history = self._store.history
+        revisions = self._store.revisions
+        first = self._first_serial
+        roles = self._roles
+        count = self._begun_count
         skipped = bisect_left(table.serials, first)
-        serials, links = table.serials[skipped:], table.links[skipped:]
-        sub_revisions, begin = table.sub_revisions[skipped:], revisions.end + count
+        serials = table.serials[skipped:]
+        links = table.links[skipped:]
+        sub_revisions = table.sub_revisions[skipped:]
+        begin = revisions.end + count
         for sub_revision in sub_revisions:
             if sub_revision != count:
                 if sub_revision:
@@ -118,7 +123,8 @@ class IndexLoader:
 
     def _roles_in(self, block: _Block, serials: list[int]) -> bytearray:
         """Return the role of each version in a block, given their serial numbers."""
-        first, replaced = self._first_serial, self._replaced_bases
+        first = self._first_serial
+        replaced = self._replaced_bases
         base_count = bisect_left(serials, first)
         dead = block.file.dead_marks_at(block.begin, block.begin + base_count)
         roles = bytearray(

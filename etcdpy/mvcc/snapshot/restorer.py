@@ -63,7 +63,8 @@ class Restorer:
         """Take the next row. Raises: ContentError if it is invalid; the reader's errors."""
         self._row_count += 1
         try:
-            kind, rows = row[0], self._rows
+            kind = row[0]
+            rows = self._rows
             if kind == PAUSE:
                 return
             if rows is None and kind == START:
@@ -126,7 +127,9 @@ class _ManifestRows:
             self._state.feed(row)
 
     def finish(self, row: Sequence[Any]) -> Store:
-        store, totals, reader = self._store, self._totals, self._store.engine.reader
+        store = self._store
+        totals = self._totals
+        reader = self._store.engine.reader
         if totals is None or row[1] != len(self._manifest):
             raise ValueError("the totals or the row of a version file are missing")
         if reader is None:
@@ -142,7 +145,8 @@ class _ManifestRows:
         if self._prepare is not None:
             self._prepare(self._manifest, totals)
         IndexLoader(store, reader, totals).load(self._manifest)
-        store.compacted, store.swept = totals.compacted, totals.swept
+        store.compacted = totals.compacted
+        store.swept = totals.swept
         if totals_of(store) != totals:
             raise ValueError(f"it has {totals}, but its version files have {totals_of(store)}")
         return store

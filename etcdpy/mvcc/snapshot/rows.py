@@ -130,7 +130,8 @@ class StateLoader:
                 lease = self.expect_lease(id_)
                 if lease.granted_index:
                     raise ValueError(f"lease {id_} comes twice")
-                lease.ttl_s, lease.granted_index = ttl_s, granted_index
+                lease.ttl_s = ttl_s
+                lease.granted_index = granted_index
                 lease.remaining_s = remaining_s
                 self.lease_count += 1
 

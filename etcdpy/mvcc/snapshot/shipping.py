@@ -36,7 +36,8 @@ def pack_batch(batch: Batch) -> Iterator[Shipment]:
         size_bytes += len(version)
         if at > begin and (size_bytes > 2 * BATCH_BYTES or at - begin == BATCH_VERSIONS):
             yield _pack(batch, begin, at)
-            begin, size_bytes = at, len(version)
+            begin = at
+            size_bytes = len(version)
     yield _pack(batch, begin, len(batch.versions))
 
 

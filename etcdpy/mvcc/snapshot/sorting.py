@@ -40,7 +40,8 @@ def sort_entries(unsorted: Entries) -> Iterator[Entries]:
         if len(piece.entries) > SORTED_KEYS_MAX:
             pending += reversed(_distribute(piece))
             continue
-        entries, serials = piece.entries, piece.serials
+        entries = piece.entries
+        serials = piece.serials
         if piece.sorted_count < len(entries):
             keys = _distinct_keys(entries)
             order = sorted(range(len(keys)), key=keys.__getitem__)
@@ -51,13 +52,15 @@ def sort_entries(unsorted: Entries) -> Iterator[Entries]:
 
 def _distribute(source: Entries) -> list[Entries]:
     """Move the entries into ascending ranges of keys, each of which has fewer than `source`."""
-    entries, serials = source.entries, source.serials
+    entries = source.entries
+    serials = source.serials
     stride = max(SORTED_KEYS_MAX // 4, len(entries) // SORTED_KEYS_MAX + 1)
     bounds = sorted(_distinct_keys(entries[::stride]))
     ranges = [Entries() for _ in range(len(bounds) + 1)]
     # The source shrinks from its end, because freeing a list of millions holds the GIL too long.
     for begin in reversed(range(0, len(entries), stride)):
-        some_entries, some_serials = entries[begin:], serials[begin:]
+        some_entries = entries[begin:]
+        some_serials = serials[begin:]
         del entries[begin:], serials[begin:]
         keys = [key_of(entry) for entry in some_entries]
         target = ranges[bisect_right(bounds, keys[0])]

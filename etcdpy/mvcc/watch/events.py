@@ -63,7 +63,8 @@ def distribute(
         return found
     is_deleted = is_tombstone(encoded_kv)
     excluded_by = NO_DELETES if is_deleted else NO_PUTS
-    matched, options = [], 0
+    matched = []
+    options = 0
     for group in found:
         if not group.options & excluded_by:
             matched.append(group)

@@ -63,9 +63,12 @@ class GroupIndex:
         """Return False only if no group watches any of the keys, of which there must be some."""
         if self._singles and not self._singles.keys().isdisjoint(keys):
             return True
-        low, last, node = min(keys), max(keys), self._root
+        low = min(keys)
+        last = max(keys)
+        node = self._root
         while node is not None:
-            left, interval = node.left, node.interval
+            left = node.left
+            interval = node.interval
             if interval.low > last:
                 node = left
             elif interval.high is None or low < interval.high:
@@ -144,7 +147,8 @@ def _collect(node: _Node, key: bytes, found: list[WatcherGroup]) -> None:
     """Append the groups in a subtree that watch `key` to `found`, in order."""
     below: _Node | None = node
     while below is not None:
-        left, interval = below.left, below.interval
+        left = below.left
+        interval = below.interval
         if key < interval.low:
             below = left
             continue

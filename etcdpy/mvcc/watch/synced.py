@@ -80,7 +80,8 @@ class SyncedWatchers:
             list(map(key_of, store.writes))
         ):
             return True
-        first_serial, at = store.engine.queue.end - len(store.writes), 0
+        first_serial = store.engine.queue.end - len(store.writes)
+        at = 0
         for version in store.writes:
             try:
                 groups = distribute(
@@ -112,10 +113,12 @@ class SyncedWatchers:
             else:
                 if not group.is_ordered:
                     group.order_by_connection()
-                group.since, group.next = revision, revision + 1
+                group.since = revision
+                group.next = revision + 1
                 batch = self.open_batches[group] = EventBatch(group, revision)
                 batches.append(batch)
-            group.events, group.size_bytes = [], 0
+            group.events = []
+            group.size_bytes = 0
         self._matched.clear()
 
     def leave(self, revision: int) -> list[Watcher]:
@@ -125,7 +128,8 @@ class SyncedWatchers:
             watchers += group.watchers
         for watcher in watchers:
             watcher.since = max(watcher.since, revision + 1)
-            watcher.is_synced, watcher.group = False, None
+            watcher.is_synced = False
+            watcher.group = None
         self._index, self._waiting, self._matched = GroupIndex(), SortedDict(), {}
         self.open_batches = {}
         return watchers

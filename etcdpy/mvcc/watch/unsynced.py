@@ -74,9 +74,12 @@ class _Scan:
 
     def begin_run(self, versions: list[bytes], revisions: list[int], first_serial: int) -> None:
         """Set the next changes to match."""
-        self._versions, self._revisions = versions, revisions
-        self._first_serial, self._at = first_serial, 0
-        self._keys, self._events = [], []
+        self._versions = versions
+        self._revisions = revisions
+        self._first_serial = first_serial
+        self._at = 0
+        self._keys = []
+        self._events = []
 
     def _join(self, revision: int, end: int) -> int:
         """Index the groups that need `revision`; return where the next one joins, or `end`."""
@@ -94,26 +97,30 @@ class _Scan:
 
         This stops after a revision that fills a batch, or `room_bytes`.
         """
-        versions, revisions, full = self._versions, self._revisions, self.full
+        versions = self._versions
+        revisions = self._revisions
+        full = self.full
         begin = at = self._at
         end = self._join(revisions[at], end)
         if full or room_bytes <= 0:
             end = revisions[at] + 1
         stop = min(bisect_left(revisions, end), at + keys_max)
-        is_unfiltered, self.is_waiting = not self._options, False
+        is_unfiltered = not self._options
+        self.is_waiting = False
         if is_unfiltered and not self._keys:
             self._keys = list(map(key_of, versions))
             self._events = new_plain_events(versions, self._keys)
-        find, keys, events = self._index.finder(), self._keys, self._events
-        total_bytes, slice_bytes = 0, keys_max * BYTES_PER_KEY
+        find = self._index.finder()
+        keys = self._keys
+        events = self._events
+        total_bytes = 0
+        slice_bytes = keys_max * BYTES_PER_KEY
         checked_bytes = min(room_bytes, slice_bytes)
         while at < stop:
             groups = find(keys[at]) if is_unfiltered else self._try_distribute(store, at)
             if groups:
-                event, after = (
-                    events[at] if is_unfiltered else groups[0].events[-1],
-                    revisions[at] + 1,
-                )
+                event = events[at] if is_unfiltered else groups[0].events[-1]
+                after = revisions[at] + 1
                 size_bytes = len(event)
                 for group in groups:
                     if is_unfiltered:
@@ -202,7 +209,8 @@ class UnsyncedWatchers:
         try:
             next(self._work)
         except StopIteration as done:
-            self._work, self._active = None, []
+            self._work = None
+            self._active = []
             if not self._groups:
                 self._collected_bytes = 0
             return list(chain.from_iterable(group.watchers for group in done.value))
@@ -213,7 +221,8 @@ class UnsyncedWatchers:
         watchers = [watcher for group in self._active for watcher in group.watchers]
         for watcher in watchers:
             watcher.group = None
-        self._work, self._active = None, []
+        self._work = None
+        self._active = []
         return watchers
 
     def leave(self) -> list[Watcher]:
@@ -221,9 +230,12 @@ class UnsyncedWatchers:
         watchers = []
         for group in self._all():
             for watcher in group.watchers:
-                watcher.since, watcher.group = group.since, None
+                watcher.since = group.since
+                watcher.group = None
                 watchers.append(watcher)
-        self._groups, self._active, self._work = SortedDict(), [], None
+        self._groups = SortedDict()
+        self._active = []
+        self._work = None
         return watchers
 
     def _index_group(self, group: WatcherGroup) -> None:
@@ -258,7 +270,8 @@ class UnsyncedWatchers:
     def _flush_all(self) -> None:
         """Move the collected events of all groups into batches."""
         filed = [group for at_revision in self._groups.values() for group in at_revision.values()]
-        self._groups, self._collected_bytes = SortedDict(), 0
+        self._groups = SortedDict()
+        self._collected_bytes = 0
         for group in (*self._active, *filed):
             self._flush(group)
         for group in filed:  # the flush has changed their keys
@@ -304,7 +317,8 @@ class UnsyncedWatchers:
     ) -> Work[None]:
         """Add the events of the revisions `[first, end)` to the active groups."""
         revisions = store.revisions
-        serial, last = revisions.begin(first), revisions.begin(end)
+        serial = revisions.begin(first)
+        last = revisions.begin(end)
         if serial == last and end <= store.revision:
             yield  # a restore can skip billions of revisions
         while serial < last:
