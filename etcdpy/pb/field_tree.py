@@ -39,13 +39,15 @@ class _Decoder:
     def split(self, data: bytes) -> list[tuple[int, int | bytes]]:
         """Return numbers and values. Kubernetes writes them in order, unlike most other bytes."""
         fields: list[tuple[int, int | bytes]] = []
-        at, last = 0, 1
+        at = 0
+        last = 1
         while at < len(data):
             self._fields_left -= 1
             if self._fields_left < 0:
                 raise TooLargeError
             tag, at = _shortest_varint(data, at)
-            number, wire_type = tag >> 3, tag & 7
+            number = tag >> 3
+            wire_type = tag & 7
             if not last <= number < 1 << 29 or wire_type not in (0, 2, *_WIDTHS):
                 raise MalformedError("unexpected field")
             last = number
@@ -57,7 +59,8 @@ class _Decoder:
                 continue
             if at + size > len(data):
                 raise MalformedError("truncated field")
-            part, at = data[at : at + size], at + size
+            part = data[at : at + size]
+            at = at + size
             fields.append((number, part if wire_type == 2 else int.from_bytes(part, "little")))
         return fields
 

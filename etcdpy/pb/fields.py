@@ -26,17 +26,21 @@ def read_fields(data: bytes, repeated: int = 0) -> FieldValues:
     """
     values: FieldValues = {}
     items: list[bytes] = []
-    at, end = 0, len(data)
+    at = 0
+    end = len(data)
     while at + 1 < end:
-        tag, number = data[at], data[at + 1]
+        tag = data[at]
+        number = data[at + 1]
         if tag & 0x85:  # a tag of several bytes, or a wire type that etcd does not use
             break
         at += 2
         if number >= 0x80:
             if at < end and data[at] < 0x80:  # two bytes hold the size of most values
-                number, at = number - 0x80 + (data[at] << 7), at + 1
+                number = number - 0x80 + (data[at] << 7)
+                at = at + 1
             elif at + 1 < end and data[at + 1] < 0x80:  # and three hold most revisions
-                number, at = number - 0x4080 + (data[at] << 7) + (data[at + 1] << 14), at + 2
+                number = number - 0x4080 + (data[at] << 7) + (data[at + 1] << 14)
+                at = at + 2
             else:
                 number, at = read_varint(data, at - 1)
         if not tag & LENGTH_DELIMITED:

@@ -49,7 +49,8 @@ def find_first_key(place: FirstKey, message: bytes) -> tuple[bytes, bool]:
 
 def _find_in_txn(message: bytes) -> tuple[bytes, bool]:
     """Return the key of the first comparison, or else of the first operation."""
-    at, end = 0, len(message)
+    at = 0
+    end = len(message)
     for _ in range(_DEPTH_MAX):
         number, at, end = _find_field(message, at, end, 1, 3)  # compare, success or failure
         if number == 1:
@@ -78,7 +79,8 @@ def _find_field(message: bytes, at: int, end: int, low: int, high: int) -> tuple
     for _ in range(_FIELDS_MAX):
         if at + 1 >= end:
             break
-        tag, value = message[at], message[at + 1]
+        tag = message[at]
+        value = message[at + 1]
         if tag < 0x80 and value < 0x80:
             at += 2
         else:

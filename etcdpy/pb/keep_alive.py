@@ -22,7 +22,8 @@ def read_keep_alive(data: bytes) -> tuple[int, bytes]:
     """
     if _CANONICAL(data):
         return read_varint(data, 1)[0], LEASE_KEEP_ALIVE_RESPONSE_ID + data[1:]
-    id_, reader = 0, Reader(data, "LeaseKeepAliveRequest")
+    id_ = 0
+    reader = Reader(data, "LeaseKeepAliveRequest")
     while reader.next():
         if reader.field == _ID_FIELD:
             id_ = reader.number("ID")

@@ -72,7 +72,9 @@ class SingleKeyTxn(V3Request):
 def maybe_read_txn(data: bytes) -> SingleKeyTxn | None:  # noqa: PLR0911
     """Decode a TxnRequest if it is a `SingleKeyTxn`, as Kubernetes sends for each object."""
     try:
-        at, result, target = 2, EQUAL, TARGET_VERSION
+        at = 2
+        result = EQUAL
+        target = TARGET_VERSION
         if data[2] == _RESULT:
             at, result = 4, data[3]
         if data[at] == _TARGET:
@@ -103,7 +105,10 @@ def maybe_read_txn(data: bytes) -> SingleKeyTxn | None:  # noqa: PLR0911
     if put is None or put.key != key or not key or put.has_options:
         return None
     write = SingleKeyTxn(data, put if operation == _PUT else DeleteRangeRequest(key))
-    write.target, write.result, write.number, write.has_get = target, result, number, has_get
+    write.target = target
+    write.result = result
+    write.number = number
+    write.has_get = has_get
     return write
 
 

@@ -156,7 +156,8 @@ def read_txn(data: bytes, depth: int = 0) -> TxnRequest:
         raise NestingError("transactions are nested too deeply")
     if (scanned := _scan_txn(data)) is not None:
         return scanned
-    request, reader = TxnRequest(), Reader(data, "TxnRequest", repeated_max=TXN_REQUEST_FAILURE)
+    request = TxnRequest()
+    reader = Reader(data, "TxnRequest", repeated_max=TXN_REQUEST_FAILURE)
     is_canonical = True
     while reader.next():
         field = reader.field
@@ -181,7 +182,10 @@ def read_txn(data: bytes, depth: int = 0) -> TxnRequest:
 
 def _scan_txn(data: bytes) -> TxnRequest | None:
     """Decode a canonical transaction without nested ones, or return None. See `requests`."""
-    request, at, end, last_tag = TxnRequest(), 0, len(data), 0
+    request = TxnRequest()
+    at = 0
+    end = len(data)
+    last_tag = 0
     try:
         while at < end:
             tag, size = data[at], data[at + 1]
@@ -210,7 +214,8 @@ def _scan_txn(data: bytes) -> TxnRequest | None:
 
 def _scan_operation(data: bytes, at: int, end: int) -> V3Request | None:
     """Decode the RequestOp in `data[at:end]`, or return None. Raises: what `_scan_txn` catches."""
-    tag, size = data[at], data[at + 1]
+    tag = data[at]
+    size = data[at + 1]
     if size < 0x80:
         at += 2
     else:
@@ -226,9 +231,11 @@ def _scan_operation(data: bytes, at: int, end: int) -> V3Request | None:
 
 def _scan_compare(data: bytes, at: int, end: int) -> Compare | None:
     """Like `_scan_operation`, for a Compare. The tag of `range_end` is too long for it."""
-    request, last_tag = Compare(), 0
+    request = Compare()
+    last_tag = 0
     while at < end:
-        tag, number = data[at], data[at + 1]
+        tag = data[at]
+        number = data[at + 1]
         if number < 0x80:
             at += 2
         else:
@@ -274,7 +281,8 @@ def _read_operation(reader: Reader, depth: int) -> V3Request | None:
 
 
 def _read_compare(data: bytes) -> Compare:
-    request, reader = Compare(), Reader(data, "Compare")
+    request = Compare()
+    reader = Reader(data, "Compare")
     key = range_end = operand = b""
     number = operand_field = 0
     while reader.next():
@@ -287,7 +295,9 @@ def _read_compare(data: bytes) -> Compare:
             key = reader.bytes("Key")
         elif COMPARE_VERSION <= field <= COMPARE_LEASE:
             reader.is_canonical = reader.is_canonical and operand_field == 0
-            operand_field, number, operand = field, 0, b""
+            operand_field = field
+            number = 0
+            operand = b""
             if field == COMPARE_VALUE:
                 operand = reader.bytes("Value")
             else:
@@ -298,6 +308,7 @@ def _read_compare(data: bytes) -> Compare:
             reader.skip()
     request.select(key, range_end)
     if operand_field == COMPARE_VERSION + request.target:
-        request.number, request.operand = number, operand
+        request.number = number
+        request.operand = operand
     request.is_canonical = reader.is_canonical
     return request

@@ -151,7 +151,9 @@ def decode_cluster_version(data: bytes) -> bytes:
 def decode_member_attributes(data: bytes) -> MemberAttributes:
     """Decode a `membershippb.ClusterMemberAttrSetRequest`."""
     values = _read(data, "ClusterMemberAttrSetRequest", _ATTR_SET)
-    reader, name, urls = Reader(values.get("attributes", b""), "Attributes"), b"", []
+    reader = Reader(values.get("attributes", b""), "Attributes")
+    name = b""
+    urls = []
     while reader.next():
         if reader.field == _ATTRIBUTES_NAME:
             name = reader.bytes("name")
@@ -163,7 +165,8 @@ def decode_member_attributes(data: bytes) -> MemberAttributes:
 
 
 def _read(data: bytes, message: str, fields: _Fields) -> dict[str, Any]:
-    reader, values = Reader(data, message), {}
+    reader = Reader(data, message)
+    values = {}
     while reader.next():
         if reader.field in fields:
             name, read = fields[reader.field]

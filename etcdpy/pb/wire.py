@@ -59,7 +59,8 @@ class Reader:
         if at >= self._end:
             return False
         tag = self._data[at]
-        field, kind = tag >> 3, tag & 7
+        field = tag >> 3
+        kind = tag & 7
         # The usual case: a one-byte tag, in ascending order or of a repeated field.
         is_in_order = self.field < field or 0 < self.field == field <= self._repeated_max
         if is_in_order and field < 16 and kind != _GROUP_END:
@@ -68,7 +69,8 @@ class Reader:
             self.field = field
             return True
         tag = self._varint()
-        field, self._kind = (tag >> 3) & 0xFFFF_FFFF, tag & 7
+        field = (tag >> 3) & 0xFFFF_FFFF
+        self._kind = tag & 7
         if self._kind == _GROUP_END:
             raise MalformedError(f"proto: {self._name}: wiretype end group for non-group")
         if not 0 < field <= _FIELD_MAX:
@@ -105,7 +107,8 @@ class Reader:
     def skip(self) -> None:
         """Skip an unknown field, which makes the message non-canonical."""
         self.is_canonical = False
-        kind, depth = self._kind, 0
+        kind = self._kind
+        depth = 0
         while True:
             if kind == VARINT:
                 self._varint()
@@ -132,7 +135,8 @@ class Reader:
         return MalformedError(f"proto: wrong wireType = {self._kind} for field {name}")
 
     def _varint(self) -> int:
-        data, at = self._data, self._at
+        data = self._data
+        at = self._at
         if at < self._end and data[at] < 0x80:  # the usual case
             self._at = at + 1
             return data[at]

@@ -48,7 +48,8 @@ class Message:
     @classmethod
     def read(cls, data: bytes) -> Self:
         """Decode a message. Raises: MalformedError."""
-        message, reader = cls(), Reader(data, cls.__name__)
+        message = cls()
+        reader = Reader(data, cls.__name__)
         values: dict[str, object] = message.__dict__
         while reader.next():
             field = cls._by_number.get(reader.field)
@@ -92,7 +93,10 @@ class FlatMessage(Message):
     @classmethod
     def read(cls, data: bytes) -> Self:
         """Decode a message. Raises: MalformedError."""
-        message, by_tag, at, end = cls(), cls._by_tag, 0, len(data)
+        message = cls()
+        by_tag = cls._by_tag
+        at = 0
+        end = len(data)
         values: dict[str, object] = message.__dict__
         try:
             while at < end:
