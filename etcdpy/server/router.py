@@ -190,7 +190,8 @@ class Router(Server):
         if isinstance(match, Response):
             exchange.respond(match)
             return
-        exchange.path, exchange.query = match.path, match.raw_query
+        exchange.path = match.path
+        exchange.query = match.raw_query
         is_metered = match.route.is_metered or match.path.startswith(API_PREFIX)
         if is_metered and not self._is_within_limit(exchange):
             return

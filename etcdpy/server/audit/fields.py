@@ -34,7 +34,8 @@ def text(name: bytes, value: bytes) -> bytes:
     """
     if len(value) <= TEXT_BYTES_MAX and _is_json_safe(value) is not None:
         return b',"%b":"%b"' % (name, value)
-    kept, extra = value[:TEXT_BYTES_MAX], b""
+    kept = value[:TEXT_BYTES_MAX]
+    extra = b""
     try:
         decoded = kept.decode()
     except UnicodeDecodeError:

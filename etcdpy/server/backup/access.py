@@ -57,12 +57,16 @@ class AccessCheck:
         self._worker.stop()
 
     async def _run(self) -> None:
-        url, has_failed, delay_s = self._archive.target.url, False, RETRY_S
+        url = self._archive.target.url
+        has_failed = False
+        delay_s = RETRY_S
         while True:
             await sleep(delay_s)
             delay_s = RETRY_S
             if not (timeline := self._find_timeline()):
-                self.is_accessible, self.is_behind, has_failed = None, False, False
+                self.is_accessible = None
+                self.is_behind = False
+                has_failed = False
                 continue
             problem = await self._find_problem(timeline)
             if not problem:
@@ -86,7 +90,8 @@ class AccessCheck:
 
     def _test(self, timeline: str, index: int) -> bool:
         """Return whether the timeline ends before `index`. Blocking. Raises: BackupError."""
-        archive, target = self._archive, self._archive.target
+        archive = self._archive
+        target = self._archive.target
         if checkpoints := archive.list_checkpoints(timeline):
             with suppress(DamagedObjectError, MissingObjectError):  # all members would meet these
                 archive.get_checkpoint(checkpoints[-1])

@@ -182,7 +182,8 @@ def _partial_beside(path: str) -> str:
 
 
 def _write(path: str, data: bytes) -> None:
-    folder, partial = os.path.dirname(path), _partial_beside(path)
+    folder = os.path.dirname(path)
+    partial = _partial_beside(path)
     _make_folder(folder)
     try:
         with open(partial, "xb", opener=_open_private) as file:

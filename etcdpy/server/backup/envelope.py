@@ -92,9 +92,12 @@ def seal(key: Key | None, name: str, content: bytes) -> bytes:
     """Return the bytes to store for an object. Raises: ValueError if it is too large."""
     if len(content) > CONTENT_BYTES_MAX:
         raise ValueError(f"{name} is larger than {CONTENT_BYTES_MAX} bytes")
-    sample, body, flags = content[:_SAMPLE_BYTES], content, 0
+    sample = content[:_SAMPLE_BYTES]
+    body = content
+    flags = 0
     if len(zlib.compress(sample, 1)) < 0.8 * len(sample):
-        body, flags = zlib.compress(content, 1), _COMPRESSED
+        body = zlib.compress(content, 1)
+        flags = _COMPRESSED
     if key is None:
         header = _HEADER.pack(_MAGIC, VERSION, flags, b"", b"")
     else:

@@ -77,7 +77,8 @@ class Segment(NamedTuple):
 
     def name(self, timeline: str, digest: str) -> str:
         """Return the object's name, given the digest of its content."""
-        first, (time_ms, last) = self.entries[0].index, self.marks[-1]
+        first = self.entries[0].index
+        (time_ms, last) = self.marks[-1]
         return f"{timeline}/{LOG}/{first:020d}-{last}-{self.revision}-{time_ms}-{digest[:16]}"
 
 

@@ -35,7 +35,9 @@ def parse_backup_url(url: str) -> tuple[str, str]:
         if not url or url.lower().startswith("s3:") or "\0" in url:
             raise ConfigError(f"the backup URL is malformed: {_EXPECTED}")
         return "", url
-    scheme, host, path = match[1].lower(), match[2], match[3]
+    scheme = match[1].lower()
+    host = match[2]
+    path = match[3]
     if scheme == "file":
         if host not in ("", "localhost") or not path:
             raise ConfigError("a backup URL with file:// needs an absolute path: file:///path")

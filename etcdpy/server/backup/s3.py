@@ -78,7 +78,8 @@ class S3Target:
         # Some servers, such as rclone, list by age, so any page may have the first name. Sorting
         # a week's segments at once would hold the GIL and so stall a member's clients.
         heap: list[Listed] = []
-        name, is_sorted = "", True
+        name = ""
+        is_sorted = True
         for page in self._pages(f"{folder}/", self._prefix + after if is_inside else ""):
             for found in page.get("Contents", ()):
                 previous, name = name, found["Key"].removeprefix(self._prefix)
@@ -195,7 +196,8 @@ class _ClientCache:
         with self._lock:
             is_in_doubt, self.is_in_doubt = self.is_in_doubt, False
             if self._session is None or (is_in_doubt and self._is_outdated()):
-                self._files_digest, self._client = _digest_files(), None
+                self._files_digest = _digest_files()
+                self._client = None
                 self._session = _create_session()
             if self._client is None:
                 self._client = _create_client(self._session)

@@ -86,7 +86,8 @@ def abandon(data_dir: DataDir) -> None:
 
     Raises: FatalError on a disk error.
     """
-    files, path = data_dir.files, data_dir.path
+    files = data_dir.files
+    path = data_dir.path
     with fatal_on_os_error("reset", path):
         write_format(files, join(path, FORMAT_NAME), data_dir.description._replace(state=CREATING))
         own = (exactly(basename(name)) for name in (STORE_NAME, PEERS_NAME))

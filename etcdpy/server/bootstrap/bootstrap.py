@@ -138,7 +138,8 @@ async def start_up(
         start = await _join(config, data_dir, limits, tls)
     else:
         start = await _bootstrap(config, data_dir, limits, tls)
-    store, level_max = start.states.get(keys_machine.NUMBER), config.max_feature_level
+    store = start.states.get(keys_machine.NUMBER)
+    level_max = config.max_feature_level
     if store is not None:
         level_max = limit_level(level_max, start.level, store.engine)
     return start._replace(level_max=level_max)
@@ -247,7 +248,8 @@ def _other_peer_urls(name: str, listed: Iterable[Member]) -> list[str]:
 
 def create(identity: "Identity", data_dir: DataDir, limits: Limits) -> InitialState:
     """Create an empty store, which then waits for its admission. Raises: FatalError."""
-    storage, tree = Storage.create(data_dir, identity.encode(), limits), Tree()
+    storage = Storage.create(data_dir, identity.encode(), limits)
+    tree = Tree()
     data_dir.versions.list_numbers()  # any files are left over from an earlier store
     return InitialState(
         identity.member_id,

@@ -75,7 +75,8 @@ def _check_own_name(name: str, initial_cluster: Mapping[str, Sequence[str]]) -> 
 
 async def _check_own_urls(name: str, listed: Sequence[str], advertised: Sequence[str]) -> None:
     """Check that `--initial-cluster` lists the peer URLs that this member advertises."""
-    own, announced = sorted(listed), sorted(advertised)
+    own = sorted(listed)
+    announced = sorted(advertised)
     difference = await find_difference(announced, own, resolve_deadline())
     if not difference:
         return

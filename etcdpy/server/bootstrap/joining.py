@@ -303,7 +303,8 @@ def _parse_members(content: Any) -> tuple[Member, ...]:
 
 
 def _parse_member(fields: Any) -> Member:
-    member_id, name = fields["id"], fields.get("name", "")
+    member_id = fields["id"]
+    name = fields.get("name", "")
     if type(member_id) is not int or not 0 < member_id <= UINT64_MAX:
         raise ValueError("a member has no valid ID")
     if not isinstance(name, str):

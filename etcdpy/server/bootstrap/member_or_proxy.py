@@ -28,7 +28,8 @@ def should_run_as_proxy(config: Config) -> bool:
 
     Raises: ConfigError if the data directory cannot be read; FatalError if it has both roles.
     """
-    files, path = OsFiles(), config.data_dir
+    files = OsFiles()
+    path = config.data_dir
     try:
         files.list_names(path)
     except FileNotFoundError:

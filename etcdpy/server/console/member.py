@@ -56,7 +56,8 @@ class Console:
                 log.info("serving the web console at %s%s", url, PAGE_PATH.decode())
 
     def _serve_api(self, exchange: Exchange) -> None:
-        path, server = exchange.path, self._server
+        path = exchange.path
+        server = self._server
         if path.startswith(b"/v3/"):
             server.spawn(exchange, self._gateway.serve(exchange))
         elif path.startswith(BROWSE_PATH) and self._config.enable_v2:

@@ -68,7 +68,8 @@ class Site:
         elif (cleaned := target.clean(path)) != path:
             exchange.respond(_redirect_in_api(exchange.head.target, cleaned, query))
         else:
-            exchange.path, exchange.query = path[len(API_PATH) - 1 :], query
+            exchange.path = path[len(API_PATH) - 1 :]
+            exchange.query = query
             self._serve_api(exchange)
 
     def _respond_with_file(self, request: RequestInfo, path: bytes, query: bytes) -> Response:

@@ -72,7 +72,8 @@ def list_page(
             if len(nodes) == min(limit, PAGE_NAMES_MAX):
                 break
             node = children[name]
-            row, child_path = _row(name, node), path.rstrip(b"/") + b"/" + name
+            row = _row(name, node)
+            child_path = path.rstrip(b"/") + b"/" + name
             if node.children and not _can_list(readable, child_path):
                 row["count"] = 0
             else:
@@ -143,7 +144,8 @@ def read_history(tree: Tree, path: bytes, now_ns: int) -> Document:
                 found[event.prev_node.modified_index] = event.prev_node
             exists = not is_removal
         elif is_removal and exists and inside.startswith(node.key + b"/"):
-            found[event.index], exists = None, False
+            found[event.index] = None
+            exists = False
     nodes: list[Document] = []
     size = 0
     for index in sorted(found.keys() - refreshes, reverse=True)[:HISTORY_VERSIONS_MAX]:
@@ -189,7 +191,8 @@ async def measure(tree: Tree, path: bytes) -> Document:
     if directory is None or directory.children is None:
         return {"exists": False, "keys": 0, "bytes": 0, "folders": []}
     folders: list[_Usage] = []
-    total, current = _Usage(b""), None
+    total = _Usage(b"")
+    current = None
     path_sizes = [len(path.rstrip(b"/"))]  # of the current node's ancestors, by depth
     for visited, (depth, name, node) in enumerate(walk(directory, list), 1):
         if depth == 1:

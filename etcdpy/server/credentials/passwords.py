@@ -115,7 +115,8 @@ class Passwords:
         Raises: EtcdError (RAFT_INTERNAL) if the queue is full, or if the requester has stopped
             waiting before its turn.
         """
-        secret, user = password[:PASSWORD_BYTES_MAX], self._digest(name)
+        secret = password[:PASSWORD_BYTES_MAX]
+        user = self._digest(name)
         key = user, hashed, self._digest(secret)
         job = self._jobs.get(key) or _Job(partial(_matches, secret, hashed or _DUMMY_HASH), key)
         return bool(await self._queue(job, user, requester) and hashed)
@@ -159,7 +160,8 @@ class Passwords:
         """Run a job in a thread, and pass its outcome to all that wait for it by then."""
         job.is_started = True
         self._running_count += 1
-        value, failure = None, None
+        value = None
+        failure = None
         try:
             value = await to_thread(job.work)
         except Exception as error:

@@ -58,7 +58,8 @@ class SignedTokens:
             return None
         if not isinstance(claims, dict) or not _is_current(claims, time.time()):
             return None
-        user, revision = claims.get("username"), claims.get("revision")
+        user = claims.get("username")
+        revision = claims.get("revision")
         if not isinstance(user, str) or not isinstance(revision, int | float):
             return None
         if not 0 < revision < _REVISION_MAX:  # not a valid auth revision

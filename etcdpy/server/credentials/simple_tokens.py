@@ -106,7 +106,8 @@ class SimpleTokens:
                 self._known[login.digest] = _TokenEntry(login, end_s)
 
     def _remove_expired(self) -> None:
-        now_s, old = self._now_s(), []
+        now_s = self._now_s()
+        old = []
         for digest, known in self._known.items():
             if known.end_s > now_s:
                 break

@@ -48,7 +48,8 @@ def open_tokens(
         return SimpleTokens(kv_machine, ttl_s or TOKEN_TTL_S, now_s, since, since_term)
     if not options.kind:
         return NoTokens()
-    private_key, public_key = _read(options.private_key), _read(options.public_key)
+    private_key = _read(options.private_key)
+    public_key = _read(options.public_key)
     if not private_key and (not public_key or options.sign_method.startswith("HS")):
         raise StartFailedError("auth: missing key data")
     return SignedTokens(options.sign_method, private_key, public_key, options.ttl_s)

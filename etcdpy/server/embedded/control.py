@@ -57,9 +57,11 @@ def status(server: Server) -> Status:
     if (member := instance.member) is None:
         return Status(is_running=True)
     raft = member.replica.driver.status
-    is_paused, is_leader = not instance.resumed.is_set(), raft.role is Role.LEADER
+    is_paused = not instance.resumed.is_set()
+    is_leader = raft.role is Role.LEADER
     position = (member.member_id, raft.leader_id, raft.term, raft.applied)
-    is_ready, is_voter = instance.stage is Stage.READY, member.member_id in raft.conf.voters
+    is_ready = instance.stage is Stage.READY
+    is_voter = member.member_id in raft.conf.voters
     return Status(True, is_paused, is_leader, *position, is_ready, is_voter, raft.is_learner)
 
 
@@ -72,7 +74,8 @@ def call_soon(server: Server, callback: Callable[[Member], None]) -> bool:
     instance = slot_of(server).instance
     if instance is None or instance.is_stopping or not instance.resumed.is_set():
         return False
-    member, loop = instance.member, instance.loop
+    member = instance.member
+    loop = instance.loop
     if member is None or loop is None:
         return False
     loop.call_soon_threadsafe(callback, member)
@@ -218,7 +221,8 @@ async def _jump(
 
 async def _expire(time_s: float, now_ns: int, member: Member) -> tuple[int, frozenset[int]]:
     """On the leader, remove what expires in `time_s`, and return the applied index and leases."""
-    replica, lessor = member.replica, member.lessor
+    replica = member.replica
+    lessor = member.lessor
     lessor.advance(time_s)
     while True:
         next_ns = replica.tree.expiry.next_ns

@@ -77,7 +77,8 @@ class Conditions:
         """Let a member repair its peers sooner and more often than a real cluster would."""
         if self.promote_after_s is not None:
             planner = member.healer.planner
-            planner.promote_after_s, planner.limits_repairs = self.promote_after_s, False
+            planner.promote_after_s = self.promote_after_s
+            planner.limits_repairs = False
 
     def make_clock(self) -> WallClock:
         """Return a clock that is ahead by `ahead_ns`."""

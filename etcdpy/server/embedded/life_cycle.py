@@ -241,7 +241,8 @@ def wait_until(
 async def _await_until(
     instances: Sequence[Instance], condition: Callable[[], bool], timeout_s: float | None
 ) -> bool:
-    changed, loop = asyncio.Event(), asyncio.get_running_loop()
+    changed = asyncio.Event()
+    loop = asyncio.get_running_loop()
 
     def notify() -> None:
         with suppress(RuntimeError):  # the host has closed the loop

@@ -114,7 +114,8 @@ class MemberLoop:
 
     def call_exception_handler(self, context: dict[str, Any]) -> None:
         """Log an unexpected error, and stop the member if it cannot continue."""
-        message, error = context["message"], context.get("exception")
+        message = context["message"]
+        error = context.get("exception")
         if not is_fatal(context):
             log.error("%s", message, exc_info=error)
         elif isinstance(error, FatalError):

@@ -43,7 +43,8 @@ async def hurry_election(member: Member) -> None:
 
 async def finish_joining(member: Member, joining: Joining, config: Config) -> None:
     """Wait for the v3 API if it is about to be enabled, and publish a changed peer URL."""
-    level, cluster = member.replica.level, member.cluster.members
+    level = member.replica.level
+    cluster = member.cluster.members
     while level.current < LATEST:
         levels = cluster.levels()
         if min(levels) <= level.current and (all(levels) or not joining.is_together):

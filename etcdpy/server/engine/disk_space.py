@@ -131,7 +131,8 @@ class DiskSpace:
         """
         if WAL not in self.volumes or DATA not in self.volumes:
             return None
-        wal, data = self.volumes[WAL], self.volumes[DATA]
+        wal = self.volumes[WAL]
+        data = self.volumes[DATA]
         if min(wal.available_bytes, data.available_bytes) > UNLIMITED_BYTES_MIN:
             return None
         # Until writes are rejected, they must leave half of the reserve for the deletes.
@@ -163,7 +164,8 @@ class DiskSpace:
             self.is_missing = error.filename == self._paths.get(DATA, "")
             if not self._has_warned:
                 log.warning("cannot maintain the reserve of disk space: %s", reason_of(error))
-            self._has_warned, self._is_allocating = True, False
+            self._has_warned = True
+            self._is_allocating = False
 
     def _resize_and_measure(self, sizes: dict[str, int]) -> dict[str, Volume]:
         if not self._has_checked:  # only once: a compressing file system always has holes
@@ -195,7 +197,8 @@ class DiskSpace:
         )
 
     def _classify(self, volumes: dict[str, Volume]) -> None:
-        self.volumes, was_full = volumes, self.room >= Room.FULL
+        self.volumes = volumes
+        was_full = self.room >= Room.FULL
         rooms: dict[Volume, Room] = {}
         for name, volume in volumes.items():
             left_bytes = volume.available_bytes

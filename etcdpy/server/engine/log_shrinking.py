@@ -44,7 +44,8 @@ class LogShrinker:
             return
         storage = self._storage
         if has_halved:
-            self._freed_bytes, self._snapshots_left = freed_bytes, SNAPSHOTS_MAX
+            self._freed_bytes = freed_bytes
+            self._snapshots_left = SNAPSHOTS_MAX
         if storage.wal_bytes <= max(WAL_BYTES_MIN, data_bytes // 2 + storage.snapshot_bytes()):
             self._snapshots_left = 0
         elif has_halved:
@@ -59,7 +60,8 @@ class LogShrinker:
 
     def begin_round(self) -> None:
         """Begin a round, or begin it again, which runs to its end however small the log is."""
-        self._reclaiming_bytes, self._snapshots_left = self._size_bytes(), SNAPSHOTS_MAX
+        self._reclaiming_bytes = self._size_bytes()
+        self._snapshots_left = SNAPSHOTS_MAX
         self._storage.end_segment()
 
     def _size_bytes(self) -> int:

@@ -40,7 +40,8 @@ def rebuild_damaged(
     Raises: DamagedFileError if data is lost; FatalError on a disk error.
     """
     for at, state in enumerate(manifest):
-        index, records = index_name(state.number), versions_name(state.number)
+        index = index_name(state.number)
+        records = versions_name(state.number)
         for name in (index, records):  # they may have been rebuilt for another snapshot
             directory.rebuilt.pop(name, None)
         try:
@@ -79,7 +80,8 @@ def rebuild_index(
 
     state = states[-1]
     clues = Clues(totals.first_serial, totals.end_serial, totals.swept, successors, serial_at)
-    name, detail = index_name(state.number), f"{damage.problem}; rebuilt it from its records"
+    name = index_name(state.number)
+    detail = f"{damage.problem}; rebuilt it from its records"
     builder = IndexBuilder(state, directory.read_whole(versions_name(state.number)))
     try:
         builder.restore(directory.read_whole(name))

@@ -140,7 +140,8 @@ class Repairer:
         version = self._kv_machine.store.engine.cache.peek(remains.record.serial)
         if version is not None and remains.describes(version):
             return _Copy(version, "memory")
-        key, size_max = key_of(remains.entry), size_of(remains.entry)
+        key = key_of(remains.entry)
+        size_max = size_of(remains.entry)
         storage = self._storage
         for value in find_values(storage.snapshots.files, storage.segment_paths(), key, size_max):
             if self._is_stopped:
@@ -232,7 +233,8 @@ class Repairer:
 def new_unreadable_error(directory: VersionDirectory, found: Unreadable) -> UnreadableVersionError:
     """Return the error for a reader of an unreadable version. This does no I/O."""
     record, entry, _ = found.remains
-    name, problem = versions_name(record.number), damaged_record(record.offset, entry)
+    name = versions_name(record.number)
+    problem = damaged_record(record.offset, entry)
     return UnreadableVersionError(
         str(directory.report_damage(name, problem)),
         mod_revision(entry),

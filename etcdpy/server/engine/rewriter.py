@@ -95,7 +95,8 @@ class Rewriter:
         return choose_rewrite(files)
 
     async def _rewrite_all(self) -> None:
-        began_bytes, is_short_of_room = self.rewritten_bytes, False
+        began_bytes = self.rewritten_bytes
+        is_short_of_room = False
         while await self._wait_for_sweep():
             sources = self._choose(is_short_of_room=is_short_of_room)
             if not sources:
@@ -113,7 +114,8 @@ class Rewriter:
 
     async def _wait_for_sweep(self) -> bool:
         """Wait for the sweep that is due, which leaves less to copy; return False to give up."""
-        store, sweeper = self._kv_machine.store, self._kv_machine.sweeper
+        store = self._kv_machine.store
+        sweeper = self._kv_machine.sweeper
         floor = store.floor
         store.pin(floor)  # or frequent compactions could prolong the sweep indefinitely
         try:
@@ -159,11 +161,15 @@ class Rewriter:
                     self._report_repair(source)
 
     def _report_repair(self, source: VersionFile) -> None:
-        directory, name = self._directory, index_name(source.number)
+        directory = self._directory
+        name = index_name(source.number)
         if name in directory.rebuilt:
-            kind, detail = RepairKind.INDEX, directory.rebuilt[name].detail
+            kind = RepairKind.INDEX
+            detail = directory.rebuilt[name].detail
         else:
-            kind, detail, name = RepairKind.VERSION, source.damage, versions_name(source.number)
+            kind = RepairKind.VERSION
+            detail = source.damage
+            name = versions_name(source.number)
         path = join(directory.path, name)
         report_repair(directory, Repaired(kind, path, f"{detail}; rewrote the file"))
 

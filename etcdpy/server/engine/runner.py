@@ -88,7 +88,8 @@ class EngineRunner:
 
     def _attach(self) -> None:
         engine = self._kv_machine.store.engine
-        engine.reader, engine.cache.max_bytes = self.reader, self._cache_bytes
+        engine.reader = self.reader
+        engine.cache.max_bytes = self._cache_bytes
         engine.recover = self.reader.recover
         self._mark_replay_start()
 
@@ -96,7 +97,8 @@ class EngineRunner:
         """Record the state of the store at the last snapshot."""
         store = self._kv_machine.store
         self._snapshot_serial = store.engine.queue.end
-        self._written_bytes, self._dropped_bytes = store.written_bytes, store.dropped_bytes
+        self._written_bytes = store.written_bytes
+        self._dropped_bytes = store.dropped_bytes
 
     def has_room(self) -> bool:
         """Return whether the next entry may be applied, or must wait for the writer."""
@@ -124,7 +126,9 @@ class EngineRunner:
             self._has_obsolete_damage = True
         if self._callbacks.level() < V3_ENGINE:
             return
-        store, storage, retention = self._kv_machine.store, self._storage, self._retention
+        store = self._kv_machine.store
+        storage = self._storage
+        retention = self._retention
         self._log_shrinker.check(store.size_bytes, self.rewriter.freed_bytes)
         if not retention.is_snapshot_recent and (
             self._log_shrinker.is_active
@@ -159,7 +163,8 @@ class EngineRunner:
 
     def _is_replay_long(self) -> bool:
         """Return whether a restart would replay so much that a snapshot is worthwhile."""
-        store, storage = self._kv_machine.store, self._storage
+        store = self._kv_machine.store
+        storage = self._storage
         dead_bytes = min(
             store.written_bytes - self._written_bytes, store.dropped_bytes - self._dropped_bytes
         )

@@ -98,7 +98,8 @@ class IncomingVersions:
         if row[0] == kinds.START and self._first is None:
             _, version, first = row
             check_ints(first)
-            self._first, self._has_manifest = first, version == kinds.FORMAT_VERSION
+            self._first = first
+            self._has_manifest = version == kinds.FORMAT_VERSION
         elif row[0] == kinds.TOTALS and self._first is not None and self._reader is None:
             check_ints(*row)
             totals = Totals(*row[1:])

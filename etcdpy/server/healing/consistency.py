@@ -137,7 +137,8 @@ class ConsistencyChecker:
     # The leader
 
     async def _run(self) -> None:
-        loop, hash_interval_s = running_loop(), self._config.corruption_check_s
+        loop = running_loop()
+        hash_interval_s = self._config.corruption_check_s
         hashed_s = loop.time()
         while True:
             await sleep(min(filter(None, (INTERVAL_S, hash_interval_s))))
@@ -172,7 +173,8 @@ class ConsistencyChecker:
             self._agreed_index = last.pop()
 
     async def _collect_reports(self) -> dict[int, Report]:
-        transport, query = self._replica.transport, protocol.encode(Query())
+        transport = self._replica.transport
+        query = protocol.encode(Query())
         if not (INTERVAL_S and transport.peers and self._replica.level.has(SELF_HEALING)):
             return {}
         self._reports = {self._own_id: self._make_report()}

@@ -35,7 +35,8 @@ class KnownStores(NamedTuple):
     def of(cls, view: View, met: Mapping[int, bytes], lost: Collection[str]) -> "KnownStores":
         """`met` are the stores of this member's peers, and `lost` those that a recovery gave up."""
         bound = {**met, **{member_id: store for member_id, store in view.stores.items() if store}}
-        continued, others = set(), set(lost)
+        continued = set()
+        others = set(lost)
         for member_id, store in bound.items():
             if member_id in view.stores or view.removals.get(member_id):
                 continued.add(label_of(store))

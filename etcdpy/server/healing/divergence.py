@@ -106,7 +106,8 @@ def find_diverged(mismatches: Sequence[Mismatch], voters: Collection[int]) -> Fi
     if is_split or not is_majority(trusted):
         groups = " and ".join(f"[{_format(group)}]" for group in mismatches[0].groups)
         description = f"the states of members {groups} differ, and no majority agrees"
-        trusted, suspects = frozenset(), set()
+        trusted = frozenset()
+        suspects = set()
     else:
         description = (
             f"the state of member {_format(suspects)} differs from that of the majority"

@@ -39,7 +39,8 @@ class Donor:
 
     async def serve(self, handshake: Handshake, exchange: Exchange) -> None:
         """Send the newest snapshot. Raises: PeerConnectionError before the response has begun."""
-        replica, transport = self._replica, self._replica.transport
+        replica = self._replica
+        transport = self._replica.transport
         self._on_request(handshake)
         self._check_sender(handshake)
         index_min = try_parse_id(exchange.header(INDEX_MIN))
@@ -67,7 +68,8 @@ class Donor:
 
     def _check_sender(self, handshake: Handshake) -> None:
         """Unlike a stream, this route reveals data, so it accepts no unknown peer or store."""
-        transport, sender = self._replica.transport, handshake.sender
+        transport = self._replica.transport
+        sender = handshake.sender
         expected = transport.bindings.expected(sender)
         if expected not in (b"", handshake.store_id):
             raise mismatch(sender, handshake.store_id, expected)
@@ -77,7 +79,8 @@ class Donor:
 
     def _make_message(self, to: int, index_min: int) -> Message:
         """Describe the newest snapshot, or start a newer one. Raises: PeerConnectionError."""
-        replica, status = self._replica, self._replica.status
+        replica = self._replica
+        status = self._replica.status
         is_corrupt = bool(replica.kv_machine.store.alarms.find(CORRUPT))
         is_wrong = is_corrupt or replica.transport.is_state_diverged
         if is_wrong or status.quarantine is not None or replica.condition.has(State.SUSPENDED):

@@ -38,7 +38,8 @@ class Finder:
         if len(config.join) == 1 and not config.join[0].startswith("unix"):
             from etcdpy.server.healing.join_loop import expand  # noqa: PLC0415 - optional
 
-            self._name_url, self._expand = config.join[0], expand
+            self._name_url = config.join[0]
+            self._expand = expand
             self._urls.discard(self._name_url)
         self._occupants: dict[str, int] = {}  # member IDs by URL
         self._has_failed = asyncio.Event()

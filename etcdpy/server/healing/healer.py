@@ -136,7 +136,8 @@ class Healer:
         self._report_standby()
         if not self.is_enabled or self._admission is AdmissionState.CONTESTED:
             return
-        view, size = self._observe(), self._config.cluster_size
+        view = self._observe()
+        size = self._config.cluster_size
         self._old_files.tick(may_delete=may_delete_old_data(view))
         if self._is_changing:
             return
@@ -199,11 +200,13 @@ class Healer:
         if request.old_stores:
             self._on_old_store(request.name)
         # Taken now, because a replacement removes the old store's binding from the member list.
-        met, tree = self._replica.transport.bindings.records.stores, self._replica.tree
+        met = self._replica.transport.bindings.records.stores
+        tree = self._replica.tree
         known = KnownStores.of(self._observe(), met, find_lost_stores(tree))
 
         def decide() -> JoinResponse | Decision:
-            view, founders = self._observe(), self._founders()
+            view = self._observe()
+            founders = self._founders()
             if self._admission is AdmissionState.CONTESTED or (
                 self._admission is AdmissionState.WAITING and not founders
             ):
@@ -218,7 +221,8 @@ class Healer:
             cluster_id = self._replica.transport.identity.cluster_id
             return JoinResponse(Verdict.WAIT, reason, is_final=True, cluster_id=cluster_id)
 
-        outcome, problem = decide(), "the leader is committing a membership change"
+        outcome = decide()
+        problem = "the leader is committing a membership change"
         if isinstance(outcome, Decision) and not self._is_changing:
             dialled = outcome
             if error := await self._confirm(request, peer_urls_of(dialled.change)):
@@ -285,7 +289,8 @@ class Healer:
 
         Raises: EtcdError.
         """
-        replica, view = self._replica, self._observe()
+        replica = self._replica
+        view = self._observe()
         size = min(len(view.voters), CLUSTER_SIZE_MAX)
         if 0 < view.size < size and any(voter.id == replaced_id for voter in view.voters):
             await self._propose(stored_membership.set_cluster_size(size, replica.clock.now_ns()))
@@ -301,8 +306,11 @@ class Healer:
             replica.journal.record(Action.SET_SIZE, replica.member_id, detail)
 
     def _observe(self) -> View:
-        tree, status, transport = self._replica.tree, self._replica.status, self._replica.transport
-        identity, listed = transport.identity, stored_membership.list_members(tree)
+        tree = self._replica.tree
+        status = self._replica.status
+        transport = self._replica.transport
+        identity = transport.identity
+        listed = stored_membership.list_members(tree)
         view = View(
             own_id=identity.member_id,
             cluster_id=identity.cluster_id,

@@ -95,7 +95,8 @@ def send_response(
     exchange: Exchange, incoming: Incoming, response: JoinResponse, credentials: Credentials
 ) -> None:
     """Respond to a request from `read_incoming`."""
-    body, headers = response.encode(), wire.JSON_TYPE
+    body = response.encode()
+    headers = wire.JSON_TYPE
     if credentials.token:
         has_nonce = incoming.request is None and bool(incoming.body)
         if has_nonce or incoming.body.startswith(_MASKED):
@@ -117,7 +118,8 @@ async def fetch_response(
 
     Raises: PeerError.
     """
-    token, sent = credentials.token, b"" if request is None else request.encode()
+    token = credentials.token
+    sent = b"" if request is None else request.encode()
     ask = partial(_fetch_body, client, url, server_name, token)
     if not token:
         return JoinResponse.decode(await ask(method="POST" if sent else "GET", sent=sent))

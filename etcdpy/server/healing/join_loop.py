@@ -64,8 +64,10 @@ class JoinLoop:
         No cluster is founded before the peers of an earlier store have had `listen_s` to dial.
         `remember` is called in each round in which an empty member waits and knows of a cluster.
         """
-        loop, delay_s = running_loop(), RETRY_MIN_S
-        listened_s, self._is_asking = loop.time() + listen_s, True
+        loop = running_loop()
+        delay_s = RETRY_MIN_S
+        listened_s = loop.time() + listen_s
+        self._is_asking = True
         while True:
             self._has_news.clear()
             has_listened = loop.time() >= listened_s
@@ -117,7 +119,8 @@ class JoinLoop:
 
     def _read_older_release(self, cluster: "RunningCluster") -> JoinResponse | str:
         """Turn the member list of a release that knows no join requests into a response."""
-        request, members = self._joiner.request, cluster.members
+        request = self._joiner.request
+        members = cluster.members
         if not request.seeds and not any(one.name for one in members):
             return _OLDER_RELEASE  # it is being founded, which this member takes part in as usual
         if request.loss is Loss.REMOVED and request.cluster_id == cluster.id:

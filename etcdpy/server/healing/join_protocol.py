@@ -116,7 +116,8 @@ class JoinResponse(NamedTuple):
             ids = {one.id for one in members if one.id and one.peer_urls}
             if len(members) > URLS_MAX or len(ids) < len(members):
                 raise ValueError("the member list is invalid")
-            member_id, cluster_id = _number(fields["member_id"]), _number(fields["cluster_id"])
+            member_id = _number(fields["member_id"])
+            cluster_id = _number(fields["cluster_id"])
             if verdict in (Verdict.ACCEPTED, Verdict.FOUND) and member_id not in ids:
                 raise ValueError("the member list lacks the joiner")
             if verdict is Verdict.ACCEPTED and not cluster_id:

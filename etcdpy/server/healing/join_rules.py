@@ -122,7 +122,8 @@ def is_confirmed(dialled: Decision, current: Decision) -> bool:
 
     Otherwise a slow dial could make a joiner that has died replace the one that came after it.
     """
-    one, other = dialled.change, current.change
+    one = dialled.change
+    other = current.change
     return (one.replaces, peer_urls_of(one)) == (other.replaces, peer_urls_of(other))
 
 

@@ -57,7 +57,8 @@ class Mover:
         self._level = level
         self._logged = ""  # why the move waits
         self._proposed = ""  # describes the move that may have been committed
-        urls, bindings = config.initial_advertise_peer_urls, transport.bindings
+        urls = config.initial_advertise_peer_urls
+        bindings = transport.bindings
         # Operators often drop the `initial` flags after the first start. That is not a move.
         self._flag = transport.dialer.own_urls = () if urls == (DEFAULT_PEER_URL,) else urls
         if bindings.records.admission is AdmissionState.WAITING:  # the admission saves it
@@ -119,7 +120,8 @@ class Mover:
                 f"that needs feature level {SELF_HEALING}, which the cluster reaches once all"
                 " members run this release; until then, use 'etcdctl member update'"
             )
-        dialer, timeout_s = self._transport.dialer, self._transport.limits.dial_timeout_s
+        dialer = self._transport.dialer
+        timeout_s = self._transport.limits.dial_timeout_s
         found = await asyncio.gather(*(dialer.identify(url, timeout_s) for url in self._flag))
         astray = {url for url, one in zip(self._flag, found, strict=True) if one != own.id}
         for other in self._cluster.members:

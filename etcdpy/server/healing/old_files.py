@@ -104,7 +104,8 @@ class OldFiles:
 
     async def _find_doubt(self) -> str:
         """Return why the cluster may lack a write of the old stores, or "". Raises: FatalError."""
-        files, layout = self._files, self._layout
+        files = self._files
+        layout = self._layout
         if is_any_lost(
             self._replica.tree, await to_thread(set_aside.read_store_ids, files, layout)
         ):

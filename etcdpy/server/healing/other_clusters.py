@@ -30,7 +30,8 @@ class OtherClusters:
         foreign: dict[str, tuple[int, int]] = {}
         while True:
             await sleep(INTERVAL_S)
-            before, urls = foreign, await self._list_urls()
+            before = foreign
+            urls = await self._list_urls()
             self._found = dict(zip(urls, await asyncio.gather(*map(self._ask, urls)), strict=True))
             foreign = {url: ids for url, ids in self._found.items() if self._is_foreign(*ids)}
             self._confirmed = {url: ids for url, ids in foreign.items() if before.get(url) == ids}
@@ -54,7 +55,8 @@ class OtherClusters:
         return sorted(urls - {peer.connected_url for peer in self._transport.peers})
 
     async def _ask(self, url: str) -> tuple[int, int]:
-        transport, known = self._transport, self._found.get(url, (0, 0))
+        transport = self._transport
+        known = self._found.get(url, (0, 0))
         is_connected = known[1] == transport.identity.member_id or transport.is_active(known[1])
         if is_connected and not self._is_foreign(*known):
             return known  # the URL is another name of that member

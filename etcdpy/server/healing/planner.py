@@ -106,15 +106,18 @@ class Planner:
         """Advance the timers."""
         term = view.term if view.leader_id == view.own_id else 0
         if term != self._term:
-            self._term, self._conf = term, []
+            self._term = term
+            self._conf = []
             self._commits.clear()
-            self._keeps_up_since_s, self._silent_since_s = {}, {}
+            self._keeps_up_since_s = {}
+            self._silent_since_s = {}
         if not term:
             return
         conf = [(member.id, member.is_learner) for member in view.members]
         if conf != self._conf:
             self._conf, self._changed_index = conf, view.commit
-        commits, now_s = self._commits, view.now_s
+        commits = self._commits
+        now_s = view.now_s
         commits.append((now_s, view.commit))
         while len(commits) > 1 and commits[1][0] <= now_s - LAG_S:
             commits.popleft()
@@ -181,7 +184,8 @@ class Planner:
         """Return the promotion or eviction that is due, if any."""
         if not self._term or self.find_obstacle(view):
             return None
-        voters, learners = view.voters, _managed_learners(view)
+        voters = view.voters
+        learners = _managed_learners(view)
         if len(self.working_voters(view)) < majority(len(voters)):
             return None  # the change would stay in the log, and take effect when it is not needed
         ready = [one for one in learners if self._kept_up_s(one, view) >= self.promote_after_s]

@@ -121,7 +121,8 @@ class Surveyor:
         return Reply(lines, "", plan.lost, plan.may_lose_writes)
 
     def _describe_self(self) -> Survivor:
-        start, status = self._start, self._status
+        start = self._start
+        status = self._status
         members = list_members(start.tree)
         connected = tuple(one.id for one in members if self._transport.is_active(one.id))
         voters = {one.id for one in members if not one.is_learner}
@@ -144,7 +145,8 @@ class Surveyor:
         )
 
     async def _survey(self) -> Survey:
-        start, status = self._start, self._status
+        start = self._start
+        status = self._status
         others = [one for one in list_members(start.tree) if one.id != start.member_id]
         found = await asyncio.gather(*map(self._ask, others))
         responses = {one.id: response for one, response in zip(others, found, strict=True)}

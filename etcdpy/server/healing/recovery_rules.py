@@ -85,7 +85,8 @@ def may_hold_change(newest: Sequence[Entry], count: int) -> bool:
 
 def decide(survey: Survey) -> Plan | str:
     """Return the plan of a recovery on this member, or why there must not be one."""
-    own, survivors = survey.own, _find_survivors(survey)
+    own = survey.own
+    survivors = _find_survivors(survey)
     voters = {member.id for member in survey.members if not member.is_learner}
     witnesses = {one.member_id for one in survivors if _is_sound(one)}
     if obstacle := _find_running_cluster(survey) or _find_own_defect(own):

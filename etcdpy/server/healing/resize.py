@@ -39,7 +39,8 @@ class Resize(AsyncMethod):
 
     async def run(self, call: Call, message: bytes) -> None:
         """Handle a call. Raises: MalformedError, RpcError."""
-        request, v2 = ResizeRequest.read(message), self._v2
+        request = ResizeRequest.read(message)
+        v2 = self._v2
         self._context.check_available(call)
         try:
             await wait_for_read_index(self._context.backend)
@@ -56,7 +57,8 @@ class Resize(AsyncMethod):
         if not 1 <= request.size <= CLUSTER_SIZE_MAX:
             text = f"etcdserver: the size must be from 1 to {CLUSTER_SIZE_MAX}"
             raise RpcError(Code.INVALID_ARGUMENT, text)
-        listed, own_id = backend.members(), backend.member_id
+        listed = backend.members()
+        own_id = backend.member_id
         active_for_s = backend.reconfiguration.active_for_s
         connected = {own_id, *(one.id for one in listed if active_for_s(one.id) is not None)}
         named = [one for one in listed if f"{one.id:x}" in request.remove]
@@ -86,7 +88,8 @@ def find_obstacle(
     """Return why the cluster must not get this size by removing the `named` members, or ""."""
     voters = [member for member in listed if not member.is_learner]
     kept = [voter for voter in voters if voter not in named]
-    surplus_count, named_count = max(0, len(voters) - size), len(voters) - len(kept)
+    surplus_count = max(0, len(voters) - size)
+    named_count = len(voters) - len(kept)
     if named_count != surplus_count:
         return (
             f"the cluster has {len(voters)} voters, so name {surplus_count} of them to remove for"

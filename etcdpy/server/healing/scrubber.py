@@ -76,7 +76,8 @@ class Scrubber:
         self.stats = ScrubStats()
         self._checker = DiskChecker(replica.data_dir.files, self.stats)
         self._replica = replica
-        self._data_dir, self._storage = replica.data_dir, replica.storage
+        self._data_dir = replica.data_dir
+        self._storage = replica.storage
         self._directory = replica.engine_runner.directory
         self._job = Job("scrubber", self._run, fail)
         self._stopping: asyncio.Future[None] = running_loop().create_future()
@@ -116,7 +117,8 @@ class Scrubber:
 
     async def _run_pass(self, position: ScrubPosition) -> ScrubPosition:
         """Run the rest of a pass, and return the position after it."""
-        began_bytes, (completed_s, first, below) = self.stats.read_bytes, position
+        began_bytes = self.stats.read_bytes
+        (completed_s, first, below) = position
         finders = {
             Stage.VERSIONS: self._list_versions,
             Stage.SNAPSHOTS: self._list_snapshots,
@@ -155,7 +157,8 @@ class Scrubber:
     def _step(self, check: Check) -> _Step:
         """Advance a check by about STEP_BYTES, or up to damage. Runs in a thread."""
         stats = self.stats
-        began_bytes, began_s = stats.read_bytes, thread_time()
+        began_bytes = stats.read_bytes
+        began_s = thread_time()
         found: list[Record] | None = []
         while found == [] and stats.read_bytes - began_bytes < STEP_BYTES:
             found = next(check, None)
@@ -233,7 +236,8 @@ class Scrubber:
             await self._pause(_POLL_S)
         if file not in self._files:
             return
-        files, store = self._files[: self._files.index(file) + 1], self._replica.kv_machine.store
+        files = self._files[: self._files.index(file) + 1]
+        store = self._replica.kv_machine.store
         holds = [self._directory.hold(each.number) for each in files]
         states = [_state_of(each) for each in files]
         totals = totals_of(store)._replace(end_serial=store.engine.queue.end)

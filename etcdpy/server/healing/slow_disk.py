@@ -34,13 +34,18 @@ class SlowDiskMonitor:
         self._loop = running_loop()
         self._rule = SlowDiskRule()
         # As of the previous tick:
-        self._sync_count, self._sync_ns, self._commit = sum(syncs.counts), syncs.total, 0
+        self._sync_count = sum(syncs.counts)
+        self._sync_ns = syncs.total
+        self._commit = 0
         replica.transport.services.register(_PREFIX, self._on_message)
 
     def tick(self) -> None:
         """Take a sample, and start a transfer if one is due."""
-        status, own_id, now_s = self._driver.status, self._own_id, self._loop.time()
-        is_leader, voters = status.leader_id == own_id, status.conf.voters
+        status = self._driver.status
+        own_id = self._own_id
+        now_s = self._loop.time()
+        is_leader = status.leader_id == own_id
+        voters = status.conf.voters
         if (latency_ns := self._sample()) is not None:
             self._rule.add_sample(own_id, latency_ns, now_s)
             if not is_leader and self._level.has(SELF_HEALING):
@@ -57,11 +62,13 @@ class SlowDiskMonitor:
 
     def _sample(self) -> int | None:
         """Return the mean latency of the syncs since the last call, or None if there was none."""
-        count, total_ns = sum(self._syncs.counts), self._syncs.total
+        count = sum(self._syncs.counts)
+        total_ns = self._syncs.total
         if count == self._sync_count:
             return None
         latency_ns = (total_ns - self._sync_ns) // (count - self._sync_count)
-        self._sync_count, self._sync_ns = count, total_ns
+        self._sync_count = count
+        self._sync_ns = total_ns
         return latency_ns
 
     def _act(self, transfer: Transfer) -> None:

@@ -57,9 +57,11 @@ class SlowDiskRule:
         """Return the transfer that is due, if any. The pause then begins, even if it fails."""
         now_s = view.now_s
         if view.transfer_count != self._transfer_count:
-            self._transfer_count, self._paused_until_s = view.transfer_count, now_s + PAUSE_S
+            self._transfer_count = view.transfer_count
+            self._paused_until_s = now_s + PAUSE_S
         if view.led_term != self._term:
-            self._term, self._slow_since_s = view.led_term, None
+            self._term = view.led_term
+            self._slow_since_s = None
         self._samples = {i: s for i, s in self._samples.items() if now_s - s[1] <= SAMPLE_EXPIRY_S}
         transfer = self._find_faster(view) if view.led_term else None
         if transfer is None:
@@ -69,7 +71,8 @@ class SlowDiskRule:
             self._slow_since_s = now_s
         if now_s - self._slow_since_s < SLOW_FOR_S or now_s < self._paused_until_s:
             return None
-        self._slow_since_s, self._paused_until_s = None, now_s + PAUSE_S
+        self._slow_since_s = None
+        self._paused_until_s = now_s + PAUSE_S
         return transfer
 
     def _find_faster(self, view: View) -> Transfer | None:

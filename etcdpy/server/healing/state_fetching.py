@@ -123,8 +123,10 @@ class StateFetcher:
 
     async def run(self, tls: ClientTls | None) -> str:
         """Make the store loadable, and return what was done. Raises: NoDonorError, FatalError."""
-        loop, delay_s = running_loop(), RETRY_MIN_S
-        began_s, thinner = loop.time(), LogThinner()
+        loop = running_loop()
+        delay_s = RETRY_MIN_S
+        began_s = loop.time()
+        thinner = LogThinner()
         log_at_s = began_s + LISTEN_S
         async with PeerClient(tls, _LIMITS.dial_timeout_s) as client:
             while True:
@@ -186,7 +188,8 @@ class StateFetcher:
 
     async def _fetch(self, client: PeerClient, url: str) -> Message:
         """Store a peer's snapshot as a received one. Raises: PeerError, FatalError."""
-        timeout_s, donors = _LIMITS.snapshot_stall_timeout_s, self._rebuild.donors
+        timeout_s = _LIMITS.snapshot_stall_timeout_s
+        donors = self._rebuild.donors
         async with pulling(client, url, self._identity, self._index_min, timeout_s) as offer:
             sender = offer.sender
             if sender not in self._stores or self._stores[sender].hex() != offer.store_id:
@@ -226,7 +229,8 @@ class StateFetcher:
         """Implements `SnapshotSink`."""
 
     def _install(self, message: Message) -> str:
-        meta, data_dir = message.snapshot, self._data_dir
+        meta = message.snapshot
+        data_dir = self._data_dir
         assert meta is not None
         for finding in self._log.join(meta):
             log.warning("%s", finding)

@@ -184,7 +184,9 @@ class ValueExchange:
             return
         situation = count, [peer.member_id for peer in self._transport.peers if peer.level]
         if situation != self._tried:
-            self._tried, self._pause_s, self._retry_s = situation, 0.0, 0.0
+            self._tried = situation
+            self._pause_s = 0.0
+            self._retry_s = 0.0
         if count and self._loop.time() >= self._retry_s:
             self._retries.start()
 
@@ -204,7 +206,8 @@ class ValueExchange:
     # Serving
 
     def _serve(self, to: int, number: int, revision: int, key: bytes) -> None:
-        store, reply = self._kv_machine.store, partial(self._reply, to, number, revision)
+        store = self._kv_machine.store
+        reply = partial(self._reply, to, number, revision)
         if revision > store.revision or store.is_torn or self._served_count >= SERVED_MAX:
             self._send(to, Kind.LATER, number, revision)
             return

@@ -77,7 +77,8 @@ class WaitingServer(Server):
 
     def serve(self, exchange: Exchange) -> None:
         """Handle a request."""
-        path, waiting = exchange.head.target.partition(b"?")[0], self._waiting
+        path = exchange.head.target.partition(b"?")[0]
+        waiting = self._waiting
         reason = waiting.condition.refusal
         if not self._is_for_peers:
             if (response := _maybe_respond_to_client(path, reason)) is None:

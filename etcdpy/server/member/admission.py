@@ -169,7 +169,8 @@ class Admitter:
 
     async def _claim(self) -> None:
         """Send claims to all known peers, in rounds, until this store is admitted or rejected."""
-        limits, founder_ids = self._replica.transport.limits, [one.id for one in self._founders]
+        limits = self._replica.transport.limits
+        founder_ids = [one.id for one in self._founders]
         delay_s = limits.backoff_min_s
         if not self._urls:  # a joining member that has restarted
             listed = self._config.initial_cluster_urls()
@@ -286,7 +287,8 @@ class Admitter:
 
     def _note_foreign_dial(self, sender: int) -> bool:
         """Record a dial that has proven no token, and return whether its sender persists."""
-        now_s, (low_s, high_s) = running_loop().time(), PERSISTENCE_S
+        now_s = running_loop().time()
+        (low_s, high_s) = PERSISTENCE_S
         self._foreign_s = {one: at for one, at in self._foreign_s.items() if now_s - at < high_s}
         if len(self._foreign_s) < URLS_MAX:
             self._foreign_s.setdefault(sender, now_s)

@@ -51,7 +51,9 @@ class ClusterManager:
         wal_syncs: Histogram,
     ) -> None:
         """`stats` is notified of each leader change."""
-        start, driver, transport = replica.initial, replica.driver, replica.transport
+        start = replica.initial
+        driver = replica.driver
+        transport = replica.transport
         self._config = config
         self._replica = replica
         self._clock = replica.clock
@@ -132,7 +134,8 @@ class ClusterManager:
             self.find_problems = others.find_problems
             self._tasks.append(spawn_restarting(others.run, "finding other clusters"))
         if self._config.initial_election_tick_advance:
-            driver, is_active = self._replica.driver, self._replica.transport.is_active
+            driver = self._replica.driver
+            is_active = self._replica.transport.is_active
             ticks = self._config.election_ticks
             hurrying = advance_first_election(
                 driver, self._member_id, self.members, is_active, ticks
@@ -190,7 +193,8 @@ class ClusterManager:
     def check_apply(self) -> None:
         """Give up leadership if apply is stuck or no snapshot can be sent. Call this regularly."""
         self._stuck_apply.check(self._loop.time())
-        replica, directory = self._replica, self._replica.engine_runner.directory
+        replica = self._replica
+        directory = self._replica.engine_runner.directory
         reason = ""
         if replica.transport.is_state_diverged:  # it would also expire leases by that state
             reason = "its state has diverged"
@@ -198,7 +202,8 @@ class ClusterManager:
             directory.is_transfer_blocked = False
             reason = "a damaged value keeps it from sending a snapshot"
         if reason:
-            first, progress = replica.storage.first_index(), replica.driver.status.progress
+            first = replica.storage.first_index()
+            progress = replica.driver.status.progress
             behind = [member_id for member_id, each in progress.items() if each.match + 1 < first]
             self.give_up_leadership(reason, behind)
 

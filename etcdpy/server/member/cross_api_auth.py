@@ -91,7 +91,8 @@ class _V2Source:
         return self._v2.authorizer.store.peek_enabled()
 
     async def is_root(self, call: Call) -> bool:
-        caller, authorizer = v2_caller(call), self._v2.authorizer
+        caller = v2_caller(call)
+        authorizer = self._v2.authorizer
         if caller.authorization and await authorizer.is_root(caller, call.head.path):
             return True
         authorizer.report_if_wrong(call.sender.origin, caller.authorization)

@@ -18,7 +18,8 @@ _WATCH_BYTES: Final = 2000
 
 def estimate_data_bytes(replica: Replica) -> int:
     """Return about how much memory the keys, cached values, log, leases and watches need."""
-    tree, store = replica.tree, replica.kv_machine.store
+    tree = replica.tree
+    store = replica.kv_machine.store
     watch_count = tree.hub.count + replica.kv_machine.metrics.watches_count
     return (
         tree.usage.size_bytes

@@ -225,7 +225,8 @@ class _GuardedJoiner(Joiner):
         self, former: JoinRequest, responses: Responses, now_s: float, /
     ) -> JoinResponse:
         wait = super()._decide_after_loss(former, responses, now_s)
-        seeds, joiners = self.request.seeds, list_joiners(responses)
+        seeds = self.request.seeds
+        joiners = list_joiners(responses)
         if seeds and not joiners and _can_restore(list_joiners(self._select_listed(responses))):
             return wait._replace(reason=f"{wait.reason}; {UNLISTED_REMEDY}")
         # A member that lists only itself has learned of the cluster from others, which are silent.

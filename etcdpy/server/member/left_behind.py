@@ -77,7 +77,8 @@ class LeftBehindMonitor:
         self._cluster = cluster
         self._collector = collector
         self._certificates = certificates
-        self._streams, self._v2 = streams, v2
+        self._streams = streams
+        self._v2 = v2
         self._election_s = config.election_timeout_ms / 1000
         self._timeout_s = config.request_timeout_s
         self._loop = running_loop()
@@ -90,7 +91,9 @@ class LeftBehindMonitor:
 
     def tick(self) -> None:
         """Update the condition and the gates, and ask the peers if that is due."""
-        replica, condition, now_s = self._replica, self._replica.condition, self._loop.time()
+        replica = self._replica
+        condition = self._replica.condition
+        now_s = self._loop.time()
         # Ticks are counted instead of time, so that a pause of this process proves nothing.
         self._leaderless_s = 0.0 if self._has_leader() else self._leaderless_s + INTERVAL_S
         is_leaderless = self._leaderless_s > ASK_AFTER * self._election_s
@@ -98,7 +101,8 @@ class LeftBehindMonitor:
         condition.update("log", reasons.STALLED if self._stalled_s > self._timeout_s else None)
         has_disk_trouble = any(map(condition.has, _DISK_STATES))
         if not (is_leaderless or has_disk_trouble):
-            self._found_s, self._peers_applied = float("-inf"), 0
+            self._found_s = float("-inf")
+            self._peers_applied = 0
         elif self._asking is None and now_s - self._asked_s >= self._election_s:
             self._asked_s, self._asking = now_s, spawn(self._ask(), "asking the peers for a leader")
         has_evidence = now_s - self._found_s < EVIDENCE_LASTS * self._election_s
@@ -108,7 +112,8 @@ class LeftBehindMonitor:
         is_outdated = has_evidence and self._stalled_s > 0 and self._term > known_term
         self._note_stranger()
         condition.update("leader", self._explain_leader(is_cut_off=is_cut_off))
-        applied, before = replica.status.applied, self._own_applied
+        applied = replica.status.applied
+        before = self._own_applied
         self._own_applied = applied
         is_behind = is_cut_off or is_outdated or before == applied < self._peers_applied
         self._behind_s = self._behind_s + INTERVAL_S if is_behind else 0.0
@@ -129,7 +134,8 @@ class LeftBehindMonitor:
 
     def _has_leader(self) -> bool:
         """A member that may not campaign yet would remember a lost leader."""
-        replica, leader_id = self._replica, self._replica.status.leader_id
+        replica = self._replica
+        leader_id = self._replica.status.leader_id
         return leader_id == replica.member_id or replica.transport.is_active(leader_id)
 
     def _is_log_waiting(self) -> bool:
@@ -143,10 +149,12 @@ class LeftBehindMonitor:
         transport = self._replica.transport
         dial, transport.last_misaddressed = transport.last_misaddressed, None
         if dial and dial.peer_urls and all(one.id != dial.sender for one in self._cluster.members):
-            now_s, url = self._loop.time(), dial.peer_urls[0]
+            now_s = self._loop.time()
+            url = dial.peer_urls[0]
             # Keep to one of several, so that the reason does not change with every dial.
             if url == self._stranger_url or now_s - self._stranger_s >= DIAL_LASTS_S / 2:
-                self._stranger_url, self._stranger_s = url, now_s
+                self._stranger_url = url
+                self._stranger_s = now_s
 
     async def _ask(self) -> None:
         try:
@@ -169,7 +177,8 @@ class LeftBehindMonitor:
             return reasons.blame_certificate(reason, self._find_certificate_failure(leader))
         if self._leaderless_s <= NO_QUORUM_AFTER * self._election_s:
             return None
-        replica, transport = self._replica, self._replica.transport
+        replica = self._replica
+        transport = self._replica.transport
         voters = [one for one in self._cluster.members if not one.is_learner]
         absent = [m for m in voters if m.id != replica.member_id and not transport.is_active(m.id)]
         failures = {

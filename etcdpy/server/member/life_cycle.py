@@ -84,10 +84,14 @@ class Run:
         self, config: Config, host: Host, stack: ExitStack, need: "Need | None", root_password: str
     ) -> None:
         """`stack` closes the resources. `need` is the repair that the previous member asked for."""
-        self._config, self._host, self._stack, self._need = config, host, stack, need
+        self._config = config
+        self._host = host
+        self._stack = stack
+        self._need = need
         self._root_password = root_password
         startup.check_mounts(config)
-        self.tls, self._archive = startup.build_tls(config), startup.open_backup(config)
+        self.tls = startup.build_tls(config)
+        self._archive = startup.open_backup(config)
         self._audit_file = startup.open_audit_file(config, stack)
         self.listeners = host.listen(stack)
         self._files = MeasuredUnsyncedFiles() if config.unsafe_no_fsync else host.files_class()
@@ -154,7 +158,8 @@ class Run:
 
     @contextmanager
     def _holding_lock(self) -> Iterator[None]:
-        config, files = self._config, self._files
+        config = self._config
+        files = self._files
         files.reserves.locate(Layout(config.data_dir, config.wal_dir))
         lock = self._host.take_lock(partial(lock_directory, files, config.data_dir))
         try:

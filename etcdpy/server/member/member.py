@@ -119,7 +119,9 @@ class Member:
         With an `archive`, the member takes part in continuous backup. The caller closes
         `audit_file` after `stop`. `root_password` is the content of `--root-password-file`.
         """
-        self._config, self._tls, self._data_dir = config, tls, start.data_dir
+        self._config = config
+        self._tls = tls
+        self._data_dir = start.data_dir
         self._root_password = root_password
         self._reported = ReportedVersion(config.reported_version)
         self.member_id = start.member_id
@@ -169,14 +171,17 @@ class Member:
 
     def _limit_clients(self) -> None:
         """Limit the client connections to the descriptors that the version files leave."""
-        config, file_count = self._config, self.replica.engine_runner.directory.file_count
+        config = self._config
+        file_count = self.replica.engine_runner.directory.file_count
         left = descriptors_for_clients(
             self._client_descriptors, file_count, config.keys_quota_bytes
         )
         self._servers.clients.set_connections_max(min(config.connections_max or left, left))
 
     def _make_backends(self) -> tuple[v2.V2Backend, v3.V3Backend]:
-        config, replica, cluster = self._config, self.replica, self.cluster
+        config = self._config
+        replica = self.replica
+        cluster = self.cluster
         v2_backend = v2.V2Backend(
             config,
             replica,
@@ -222,7 +227,9 @@ class Member:
 
     def _make_peer_port(self) -> PeerPort:
         """Return the handler of the /raft routes, with the components that serve them."""
-        config, replica, fail = self._config, self.replica, self._fail
+        config = self._config
+        replica = self.replica
+        fail = self._fail
         self._checker = ConsistencyChecker(config, replica, self._v3, fail=fail)
         compare = None if self.shipper is None else self.shipper.compare
         self.surveyor = Surveyor(config.name, replica, self._checker.is_diverged, compare)
@@ -271,7 +278,9 @@ class Member:
         self._timers.repeat(FLUSH_INTERVAL_S, audit_log.tick)
 
     def _make_v3(self) -> dict[bytes, Method]:
-        replica, config, own = self.replica, self._config, self._v3
+        replica = self.replica
+        config = self._config
+        own = self._v3
         self.lessor = Lessor(own, running_loop())
         streams = LeaderMonitor(own, running_loop())
         methods = methods_of(
@@ -299,7 +308,8 @@ class Member:
         return methods | {API_STATUS_PATH.encode(): self._api_status}
 
     def _make_telemetry(self, disk: DiskStats) -> Telemetry:
-        replica, config = self.replica, self._config
+        replica = self.replica
+        config = self._config
         parts = MetricSources(
             member_id=self.member_id,
             condition=self.condition,
@@ -381,7 +391,8 @@ class Member:
         self._timers.repeat(left_behind.INTERVAL_S, self._standing.tick)
         self._timers.repeat(CLOCKS_INTERVAL_S, self.cluster.clocks.check)
         self._timers.repeat(SYNC_INTERVAL_S, self.replica.expirer.sync)
-        name, urls = self._config.name, self._config.advertise_client_urls
+        name = self._config.name
+        urls = self._config.advertise_client_urls
         await publish(self.v2, self.member_id, name, urls, self._data_dir.store_id)
         await self.cluster.level_upgrader.start()
         await self._space.set_up_reserves()

@@ -160,7 +160,8 @@ async def recover(
     """Create or load the member's state, blocking the loop. Raises: ConfigError or FatalError."""
     # New members ask each other whether the cluster already exists. Reject those requests while
     # starting, so that they do not wait for each other.
-    start, problem = None, ""
+    start = None
+    problem = ""
     try:
         with rejecting_connections(listeners.peers) if data_dir.is_fresh else nullcontext():
             start = await start_up(config, data_dir, tls.dialing, placement)

@@ -194,11 +194,15 @@ async def load(
     Raises: RemovedError, which is logged, if an operator has removed the member; ConfigError;
         FatalError.
     """
-    files, layout, guard = directory.files, layout_of(config), _make_guard(config)
+    files = directory.files
+    layout = layout_of(config)
+    guard = _make_guard(config)
     if need is not None and need.keeps_store:
         need = None
     while True:
-        data_dir, placement, start = None, None, None
+        data_dir = None
+        placement = None
+        start = None
         try:
             if need is None and set_aside.is_unfinished(files, layout):
                 need = Need(Loss.DAMAGED)
@@ -265,9 +269,12 @@ async def _join(
     guard: "BackupGuard | None",
 ) -> Placement | None:
     """Wait for a place in a cluster, and leave the directory fresh. None means to use the flags."""
-    files, layout, listed = directory.files, layout_of(config), _listed(config)
+    files = directory.files
+    layout = layout_of(config)
+    listed = _listed(config)
     old_stores = [label_of(one) for one in set_aside.read_store_ids(files, layout)]
-    is_unfinished, unverified_store = set_aside.is_unfinished(files, layout), None
+    is_unfinished = set_aside.is_unfinished(files, layout)
+    unverified_store = None
     if need.loss not in (Loss.NEW, Loss.EMPTY) and not is_unfinished:
         old_stores.append(label_of(set_aside.read_store_id(files, layout)))
         unverified_store = None if need.loss is Loss.REMOVED else old_stores[-1]

@@ -56,7 +56,8 @@ class RootPassword:
 
     def __init__(self, password: str, v2: V2Backend, v3: V3Backend, condition: Condition) -> None:
         self._password = password
-        self._v2, self._v3 = v2, v3
+        self._v2 = v2
+        self._v3 = v3
         self._condition = condition
         self._hashed = ""
         self._matches: dict[str, bool] = {}  # by hash, because bcrypt is slow
@@ -145,7 +146,8 @@ class RootPassword:
 
     def _replace(self, path: bytes, value: bytes) -> Command:
         """Return a command that writes a file only if it is still as it is now."""
-        now_ns, file = self._v2.now_ns(), self._v2.tree.find_node(path)
+        now_ns = self._v2.now_ns()
+        file = self._v2.tree.find_node(path)
         if file is None:
             return Command(CommandKind.CREATE, now_ns, path, value)
         kind = CommandKind.COMPARE_AND_SWAP

@@ -105,7 +105,8 @@ class SpaceGuard:
             self._replica.engine_runner.reclaim_space(self._next_snapshot_bytes())
 
     def _measure(self) -> None:
-        data_dir, tree = self._data_dir, self._replica.tree
+        data_dir = self._data_dir
+        tree = self._replica.tree
         if tree.index != self._history_index:
             self._history_index, self._history_bytes = tree.index, _size_of_values(tree.history)
         if self._is_measuring:
@@ -119,7 +120,8 @@ class SpaceGuard:
             self._warn_about_quota()
 
     def _warn_about_quota(self) -> None:
-        volume, quota_bytes = self.disk.volumes.get(DATA), self._v3.limits.keys_bytes
+        volume = self.disk.volumes.get(DATA)
+        quota_bytes = self._v3.limits.keys_bytes
         if volume is None or not self._is_durable:
             return
         footprint = self._footprint()
@@ -147,14 +149,17 @@ class SpaceGuard:
         self._grant_log_room()
 
     def _react(self) -> None:
-        replica, v3 = self._replica, self._v3
-        status, is_full = replica.driver.status, self.disk.room >= Room.FULL
+        replica = self._replica
+        v3 = self._v3
+        status = replica.driver.status
+        is_full = self.disk.room >= Room.FULL
         replica.condition.update("disk space", _FULL if is_full else None)
         self._peers.update(status.conf.voters, self._loop.time(), is_full=is_full)
         is_informed = replica.level.has(DISK_SAFETY)
         is_leader = status.role is Role.LEADER
         is_blocked = not self._peers.has_quorum_room if is_informed else is_full
-        v3.size.is_disk_full, v3.size.is_own_disk_full = is_blocked, is_full
+        v3.size.is_disk_full = is_blocked
+        v3.size.is_own_disk_full = is_full
         replica.condition.update("peers' space", self._explain_block() if is_blocked else None)
         # v2 ignores the alarm of v3's quota, but resumes together with v3 after a full disk.
         has_alarm = bool(replica.kv_machine.store.alarms.find(NOSPACE))
@@ -190,7 +195,8 @@ class SpaceGuard:
             log.info("this member appends entries to its log again")
 
     def _grant_log_room(self) -> None:
-        status, unapplied_bytes = self._replica.driver.status, 0
+        status = self._replica.driver.status
+        unapplied_bytes = 0
         with suppress(LookupError):  # a snapshot is being installed
             unapplied_bytes = self._replica.storage.bytes_after(status.applied)
         room_bytes = self.disk.find_log_room(unapplied_bytes, status.log_room.ignored_bytes)
@@ -205,7 +211,8 @@ class SpaceGuard:
 
     def _next_snapshot_bytes(self) -> int:
         """Return a low estimate of the size that a snapshot would have now."""
-        tree, store = self._replica.tree, self._replica.kv_machine.store
+        tree = self._replica.tree
+        store = self._replica.kv_machine.store
         rows_bytes = SNAPSHOT_ROW_BYTES * (tree.usage.keys + len(store.leases))
         return tree.usage.size_bytes + rows_bytes + self._history_bytes
 

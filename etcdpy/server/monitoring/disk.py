@@ -122,7 +122,8 @@ class MeasuredUnsyncedFiles(MeasuredFiles, UnsyncedFiles):
 
 
 def _log_slow_sync(took_ns: int) -> None:
-    took, limit = format_duration(took_ns), format_duration(SLOW_SYNC_NS)
+    took = format_duration(took_ns)
+    limit = format_duration(SLOW_SYNC_NS)
     log.warning(
         "sync duration of %s, expected less than %s",
         took,

@@ -116,7 +116,8 @@ async def get_checksum(backend: Backend, exchange: Exchange) -> Response:
 
 async def get_version(backend: Backend, exchange: Exchange) -> Response:
     """Handle GET /version on a client port, with the version that the member reports."""
-    reported, agreed = backend.reported, backend.cluster_version
+    reported = backend.reported
+    agreed = backend.cluster_version
     versions = {
         "etcdserver": reported.text,
         "etcdcluster": reported.cluster_version(agreed) if agreed else "not_decided",

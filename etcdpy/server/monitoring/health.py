@@ -36,7 +36,8 @@ class Health:
 
         With `is_local`, the check does not need a leader or a quorum.
         """
-        probes, condition = self._sources.probes, self._sources.condition
+        probes = self._sources.probes
+        condition = self._sources.condition
         problem = self._find_alarm(excluded_alarms)
         if not problem and condition.has(State.STUCK):
             # The read below would pass on a sole voter, where it does not wait for apply.

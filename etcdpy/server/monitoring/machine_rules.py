@@ -30,7 +30,9 @@ class MachineRules:
     """Applies the rules in one daemon thread at a time, because a read may never return."""
 
     def __init__(self, config: Config, sources: MetricSources) -> None:
-        self._config, self._sources, self._name = config, sources, config.name
+        self._config = config
+        self._sources = sources
+        self._name = config.name
         readers: list[tuple[str, Callable[[str], object]]] = [
             (config.join_token_file, read_join_token),
             (config.root_password_file, read_root_password),
@@ -84,7 +86,8 @@ class MachineRules:
 
     def _check_writing(self) -> Iterator[Problem]:
         storage = self._sources.storage
-        path, snapshots = storage.segment_paths()[-1], storage.snapshots.directory
+        path = storage.segment_paths()[-1]
+        snapshots = storage.snapshots.directory
         if isinstance(files := storage.snapshots.files, MovingFiles):
             path, snapshots = map(files.with_current_paths, (path, snapshots))
         with suppress(OSError):

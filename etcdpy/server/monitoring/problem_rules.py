@@ -69,7 +69,8 @@ class ProblemRules:
         return now_s - began_s >= duration_s
 
     def _check_peers(self, names: dict[int, str]) -> Iterator[Problem]:
-        sources, raft = self._sources, self._sources.raft
+        sources = self._sources
+        raft = self._sources.raft
         for member_id in sorted(names.keys() - {sources.member_id}):
             progress = raft.progress.get(member_id) if raft.role is Role.LEADER else None
             if not sources.transport.is_active(member_id):
@@ -112,7 +113,8 @@ class ProblemRules:
                 yield Problem(Name.CLOCK, cause, "repair the time synchronisation (NTP)")
 
     def _check_writes(self) -> Iterator[Problem]:
-        writes, state = self._sources.writes, self._sources.condition.current.state
+        writes = self._sources.writes
+        state = self._sources.condition.current.state
         if state not in (*SOUND, State.BACKUP_FAILING) and self._has_lasted("outage", BRIEF_S / 2):
             writes.late_s = None  # the condition is reported instead, and ends without a write
         first_s, last_s = writes.late_s or (0.0, 0.0)
@@ -124,7 +126,8 @@ class ProblemRules:
     def _check_backup(self) -> Iterator[Problem]:
         if (shipper := self._sources.shipper) is None:
             return
-        status, remedy = shipper.status(), _see("backup-target")
+        status = shipper.status()
+        remedy = _see("backup-target")
         if shipper.has_other_key:
             cause = f"the backup did not begin with the --backup-key-file of {self._name}"
             yield Problem(Name.BACKUP, cause, remedy)
@@ -150,7 +153,8 @@ class ProblemRules:
             yield Problem(Name.BACKUP, "the backup has not been read back", remedy, CRITICAL)
 
     def _check_space(self) -> Iterator[Problem]:
-        sources, remedy = self._sources, _see("free-space")
+        sources = self._sources
+        remedy = _see("free-space")
         for flag, used, limit in (
             ("quota-keys", sources.tree.usage.keys, sources.quota.keys_max),
             ("quota-bytes", sources.tree.usage.size_bytes, sources.quota.bytes_max),
@@ -205,7 +209,8 @@ class ProblemRules:
         if self._sources.applier.pending_count > 1000 and self._has_lasted(cause, BRIEF_S):
             yield Problem(Name.OVERLOAD, cause, _see("overload"))
         cause = f"{self._name} uses over 80% of its file descriptors"
-        count, count_max = process_stats.find_descriptor_count(), process_stats.descriptors_max()
+        count = process_stats.find_descriptor_count()
+        count_max = process_stats.descriptors_max()
         is_scarce = 0 < memory_use.SCARCE_RATIO * count_max < (count or 0)
         if is_scarce and self._has_lasted(cause, LASTING_S):
             yield Problem(Name.OVERLOAD, cause, _see("overload"))

@@ -15,7 +15,9 @@ _PROC = Path("/proc/self")
 _DESCRIPTORS = "/proc/self/fd"
 _INFINITE = 2**64 - 1  # the value reported for an unlimited address space
 # positions in /proc/self/stat, after the process name
-_START_FIELD, _VIRTUAL_FIELD, _RESIDENT_FIELD = 19, 20, 21
+_START_FIELD = 19
+_VIRTUAL_FIELD = 20
+_RESIDENT_FIELD = 21
 
 
 def cpu_s() -> float:

@@ -98,7 +98,8 @@ class Telemetry:
     def _warn_of_late_heartbeats(self) -> None:
         """Warn if this leader has sent heartbeats late. Called once per heartbeat interval."""
         driver = self.sources.driver
-        late, logged = driver.late_heartbeats_count, self._late_beats_logged
+        late = driver.late_heartbeats_count
+        logged = self._late_beats_logged
         self._late_beats_logged = late
         if late == logged or driver.status.role is not Role.LEADER:
             return
@@ -117,7 +118,8 @@ class Telemetry:
 
 def _memstats(sources: MetricSources) -> dict[str, int]:
     """Return the fields of Go's `memstats` that have an equivalent in Python."""
-    resident, virtual = process_stats.find_resident_bytes(), process_stats.find_virtual_bytes()
+    resident = process_stats.find_resident_bytes()
+    virtual = process_stats.find_virtual_bytes()
     stats = {
         "NumGC": sum(sources.collector.pauses.counts),
         "PauseTotalNs": sources.collector.pauses.total,

@@ -60,7 +60,8 @@ class CompactionRunner:
         """React to entries that were applied: sweep what they compacted, and check the size."""
         revision = self._kv_machine.store.compacted
         if revision != self._compacted:
-            self._compacted, event = revision, "compact tree index"
+            self._compacted = revision
+            event = "compact tree index"
             log.info("%s at %d", event, revision, extra=fields(event, revision=revision))
             if (
                 self._timer is None and self._kv_machine.sweeper.is_done
@@ -114,7 +115,8 @@ class CompactionRunner:
 
     def _sweep(self) -> None:
         self._timer = None
-        metrics, began_ns = self._kv_machine.metrics, perf_counter_ns()
+        metrics = self._kv_machine.metrics
+        began_ns = perf_counter_ns()
         self._began_ns = self._began_ns or began_ns
         store = self._kv_machine.store
         before_bytes = store.size_bytes
@@ -131,7 +133,8 @@ class CompactionRunner:
         self.resume()
 
     def _log_end(self, took_ns: int) -> None:
-        event, took = "finished scheduled compaction", format_duration(took_ns)
+        event = "finished scheduled compaction"
+        took = format_duration(took_ns)
         revision = self._kv_machine.store.compacted
         extra = fields(
             event,

@@ -57,7 +57,8 @@ class ReplicatedState:
         other_machines: Sequence[Machine[Any]] = (),
     ) -> None:
         """Load `start.states` into the machines. `restorers` must cover `other_machines` too."""
-        data_dir, applied = start.data_dir, start.storage.snapshot_meta().index
+        data_dir = start.data_dir
+        applied = start.storage.snapshot_meta().index
         self._on_installed = callbacks.snapshot_installed
         self._kv_machine = kv_machine
         self.level = Level(start.level, callbacks.prepare_level)

@@ -110,7 +110,8 @@ class NewMember:
         each other. `lineage` names the backup timelines that the new cluster descends from.
         Raises: FatalError if the disk fails.
         """
-        data_dir, cluster = self.data_dir, _salted(self.cluster, salt) if salt else self.cluster
+        data_dir = self.data_dir
+        cluster = _salted(self.cluster, salt) if salt else self.cluster
         self.cluster = cluster
         forget_cluster(tree)
         for member in cluster.initial_members:
@@ -144,7 +145,8 @@ class NewMember:
 
         Raises: FatalError if the files are damaged.
         """
-        data_dir, path = self.data_dir, self._snapshot_path
+        data_dir = self.data_dir
+        path = self._snapshot_path
         try:
             with SnapshotReader(data_dir.files, path, data_dir.store_id) as reader:
                 states = restore(reader.rows(), restorers_of(data_dir))

@@ -97,8 +97,10 @@ class SnapshotFileReader:
 
     def _load(self, engine: Engine, write: WriteBatches | None) -> tuple[StoreBuilder, int]:
         """Feed the whole file to a builder, and return it with the last revision."""
-        file, first = self._file, self._first_revision()
-        builder, last = StoreBuilder(first, engine, write), first - 1
+        file = self._file
+        first = self._first_revision()
+        builder = StoreBuilder(first, engine, write)
+        last = first - 1
         builder.state.feed((rows.LEASES, self._leases))
         builder.state.feed((rows.USERS, users_in(file, self._index).records()))
         builder.state.feed((rows.ALARMS, [_alarm_of(key) for key, _ in file.items(b"alarm")]))
@@ -170,7 +172,8 @@ def last_revision(file: BoltFile) -> int:
     3.4 and earlier can save a file that has no entry at the compacted revision. Adding the bump
     to the last entry's revision could then reuse revision numbers.
     """
-    place, compacted = file.find_last_key(KEY_BUCKET), compact_revision(file)
+    place = file.find_last_key(KEY_BUCKET)
+    compacted = compact_revision(file)
     last = 0 if place is None else revision_of(place)
     return max(last, compacted) if compacted > FIRST_REVISION else last
 
@@ -182,7 +185,8 @@ def _without_lease(version: bytes) -> bytes:
     etcdpy's store never refers to a lease that does not exist.
     """
     pair = KeyValue.FromString(strip_tag_and_length(version))
-    event, lease = "failed to attach a lease", f"{pair.lease % 2**64:016x}"
+    event = "failed to attach a lease"
+    lease = f"{pair.lease % 2**64:016x}"
     key = go_quote_bytes(pair.key).decode("utf-8", "replace")
     extra = fields(event, lease_id=lease, key=key, error="lease not found")
     text = "%s: lease %s is not in the backup, so key %s is restored without a lease"
@@ -205,7 +209,8 @@ def _alarm_of(data: bytes) -> tuple[int, int]:
 
 def _numbers_in(data: bytes, count: int) -> list[int]:
     """Return the first `count` fields of a protobuf message that has only integer fields."""
-    reader, numbers = Reader(data, "Lease"), [0] * count
+    reader = Reader(data, "Lease")
+    numbers = [0] * count
     while reader.next():
         numbers[reader.field - 1] = reader.number("number")
     return numbers
@@ -213,7 +218,8 @@ def _numbers_in(data: bytes, count: int) -> list[int]:
 
 def users_in(file: BoltFile, index: int) -> Users:
     """Return the users and roles. Tokens issued before the restore become invalid."""
-    users, auth = Users(), dict(file.items(b"auth"))
+    users = Users()
+    auth = dict(file.items(b"auth"))
     users.is_enabled = auth.get(b"authEnabled", b"\0") != b"\0"
     users.revision = int.from_bytes(auth.get(b"authRevision", b"\1"), "big")
     for name, value in file.items(b"authRoles"):
@@ -239,7 +245,8 @@ def check_digest(path: Path) -> None:
     size = path.stat().st_size
     if not has_digest(path):
         raise ValueError("snapshot missing hash but --skip-hash-check=false")
-    digest, left = hashlib.sha256(), size - _DIGEST_BYTES
+    digest = hashlib.sha256()
+    left = size - _DIGEST_BYTES
     with path.open("rb") as file:
         while left:
             data = file.read(min(left, 1 << 20))

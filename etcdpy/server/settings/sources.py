@@ -158,7 +158,8 @@ def read_environment(
     Raises: EnvironmentConflictError; ConfigError for an invalid value.
     """
     on_line = {flag_to_env(flag) for flag in line.given}
-    used, error = set(), None
+    used = set()
+    error = None
     for flag in sorted(VALUE_TYPES):
         env = flag_to_env(flag)
         text = read_variable(env, environ)
@@ -227,7 +228,8 @@ def read_variable(env: str, environ: Mapping[str, str]) -> str:
     text = environ.get(env, "")
     if not text:
         return text
-    value, flag = strip_value(text), _flag_of(env)
+    value = strip_value(text)
+    flag = _flag_of(env)
     # A password can contain any character.
     if value == text or flag in SECRET_FLAGS or _names_file(flag, text):
         value = text

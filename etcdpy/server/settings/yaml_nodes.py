@@ -130,7 +130,8 @@ def _explain(error: yaml.MarkedYAMLError, text: str) -> ConfigFileError:
     lines = text.split("\n")[: mark.line + 1]
     while len(lines) > 1 and not lines[-1].strip():  # report the last line that is not blank
         lines.pop()
-    here, line = lines[-1], len(lines)
+    here = lines[-1]
+    line = len(lines)
     cause = next(
         (message for part, message in _CAUSES.items() if part in problem), "invalid YAML syntax"
     )

@@ -65,7 +65,8 @@ class InOrderWrite:
         self._outcome.set_exception(error)
 
     def _repeat(self) -> None:
-        command, tree = self._command, self._tree
+        command = self._command
+        tree = self._tree
         # This refresh keeps the stored value and notifies no watcher, so only the index changes.
         version = stored_membership.cluster_version(tree) or "0.0.0"
         skip = stored_membership.set_cluster_version(version, command.now_ns)._replace(

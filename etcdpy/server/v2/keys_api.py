@@ -51,7 +51,8 @@ class Dispatcher:
 
     def run_if_allowed(self, plan: Plan | None, exchange: Exchange) -> None:
         """Run or reject a request. The most common one, a GET without parameters, has no plan."""
-        authorizer, pending = self._authorizer, None
+        authorizer = self._authorizer
+        pending = None
         # Call `is_enabled` once per request: as in etcd, it counts in `/v2/stats/store`.
         if authorizer.store.is_enabled():
             key = plans.key_of(exchange.path)  # as requested, not normalized
@@ -116,7 +117,9 @@ class KeysApi:
 
         `is_json_safe` is true if the path is under `/v2/keys`, and needs no JSON escaping.
         """
-        head, path, query = exchange.head, exchange.path, exchange.query
+        head = exchange.head
+        path = exchange.path
+        query = exchange.query
         method = head.method
         if head.fields.is_from_browser and exchange.cors and plans.EXPOSED not in exchange.cors:
             exchange.cors += plans.EXPOSED
@@ -125,7 +128,8 @@ class KeysApi:
             return
         content_type = form = b""
         if method in plans.METHODS_WITH_BODY:
-            content_type, form = head.fields.content_type, exchange.data
+            content_type = head.fields.content_type
+            form = exchange.data
             if exchange.body is not None or len(form) > self._short_bytes_max:
                 self._wait_for_form(exchange)
                 return
@@ -162,7 +166,8 @@ class KeysApi:
         if body.error_text:
             self._spawn(exchange, self._serve_long(exchange))
         else:
-            exchange.data, exchange.body = body.read_available(), None
+            exchange.data = body.read_available()
+            exchange.body = None
             self.serve(exchange)
 
     async def _serve_long(self, exchange: Exchange) -> None:
@@ -177,7 +182,8 @@ class KeysApi:
                 has_body = head.fields.body_size != CHUNKED or bool(await exchange.read_body(0))
                 request.has_unread_body = has_body
         except BodyError as body_error:  # mypyc allows one type per name in a coroutine
-            request.body_error, request.has_unread_body = body_error.cause, True
+            request.body_error = body_error.cause
+            request.has_unread_body = True
         now_ns = self._backend.now_ns()
         try:
             if len(request.body) <= _SHORT_FORM_BYTES_MAX:

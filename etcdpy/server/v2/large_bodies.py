@@ -29,7 +29,8 @@ _STEP_S_MAX: Final = 0.2
 
 def is_large(event: Event, bytes_max: int = INLINE_VALUE_BYTES_MAX) -> bool:
     """Return whether the event has a value that must not be rendered in one step."""
-    value, prev_node = event.node.value, event.prev_node
+    value = event.node.value
+    prev_node = event.prev_node
     if value is not None and len(value) > bytes_max:
         return True
     return prev_node is not None and len(prev_node.value or b"") > bytes_max
@@ -52,7 +53,8 @@ class _Body:
             self._parts.append(part)
             if not is_last:
                 return
-            self._whole, self._parts = b"".join(self._parts), []
+            self._whole = b"".join(self._parts)
+            self._parts = []
         send(self._whole)
         self.clients.popleft()
 

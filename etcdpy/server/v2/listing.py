@@ -125,7 +125,8 @@ class ListingSender:
     ) -> int:
         """Return the body's length. If `is_sending`, send it as fast as the client reads it."""
         flow = FlowControl(exchange)
-        length, is_last = 0, False
+        length = 0
+        is_last = False
         while not is_last and not exchange.is_done:
             reader.grant.take_turn()
             await reader.wait()

@@ -134,7 +134,8 @@ def render_slice(pieces: Iterator[bytes]) -> tuple[bytes, bool]:
     """Render one slice, and return its bytes and whether it is the last one."""
     due_s = time.perf_counter() + SLICE_S
     parts: list[bytes] = []
-    size, check_at = 0, BYTES_PER_CLOCK_CHECK
+    size = 0
+    check_at = BYTES_PER_CLOCK_CHECK
     for piece in pieces:
         parts.append(piece)
         size += len(piece)

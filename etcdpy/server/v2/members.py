@@ -88,7 +88,8 @@ async def _change(backend: Backend, method: str, change: Change, headers: bytes)
 
 def _error_response(method: str, error: ReconfigurationError, headers: bytes) -> Response:
     """Return the response for a change that the cluster rejects or cannot make now."""
-    cause, member_id = error.cause, error.member_id
+    cause = error.cause
+    member_id = error.member_id
     status, message = _ERROR_RESPONSES.get((method, cause), _INTERNAL)
     if status == 500:
         _log.error("error %s member %x (%s)", _GERUNDS[method], member_id, cause)

@@ -122,14 +122,22 @@ def command_of(method: str, path: bytes, parsed: Params, now_ns: int) -> Command
     if method == "DELETE":
         return _removal(path, parsed, now_ns)
     expiration_ns = None if parsed.ttl_s is None else expiration(now_ns, parsed.ttl_s)
-    is_dir, is_refresh, is_unique = parsed.is_dir, parsed.is_refresh, method == "POST"
-    prev_value, prev_index = parsed.prev_value, parsed.prev_index
+    is_dir = parsed.is_dir
+    is_refresh = parsed.is_refresh
+    is_unique = method == "POST"
+    prev_value = parsed.prev_value
+    prev_index = parsed.prev_index
     if is_unique or parsed.prev_exist is False:
-        kind, is_refresh, prev_value, prev_index = _CREATE, False, None, 0
+        kind = _CREATE
+        is_refresh = False
+        prev_value = None
+        prev_index = 0
     elif prev_value is not None or prev_index:
-        kind, is_dir = _COMPARE_AND_SWAP, False
+        kind = _COMPARE_AND_SWAP
+        is_dir = False
     elif parsed.prev_exist:
-        kind, is_dir = _UPDATE, False
+        kind = _UPDATE
+        is_dir = False
     else:
         kind = _SET
     return Command(
@@ -211,7 +219,8 @@ class KeysRenderer:
         `date` is a Date header line. This is five times as fast as the general path.
         """
         if raft is not self._raft or date is not self._date:
-            self._raft, self._date = raft, date
+            self._raft = raft
+            self._date = date
             self._tail = b"\r\nX-Raft-Index: %d\r\nX-Raft-Term: %d\r\n%b" % (
                 raft.commit,
                 raft.term,

@@ -106,7 +106,8 @@ class Quota:
 
     def check(self) -> None:
         """Compare usage with the quota, and log when writes become blocked or unblocked."""
-        usage, previous = self._tree.usage, self.exceeded
+        usage = self._tree.usage
+        previous = self.exceeded
         self.exceeded = tuple(
             limit
             for limit, used, used_max in (

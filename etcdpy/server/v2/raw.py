@@ -62,7 +62,8 @@ def parse(request: Request, headers: Mapping[str, str], now_ns: int) -> Plan:
 
     Raises: EtcdError with index 0 if the request is invalid.
     """
-    method, key = request.method, request.path[len(RAW_PREFIX) :]
+    method = request.method
+    key = request.path[len(RAW_PREFIX) :]
     is_directory = not key or key.endswith(b"/")
     path = KEYS_ROOT + key.rstrip(b"/")
     values = _read_query(request)

@@ -41,7 +41,8 @@ class Reads:
         """Serve a read from the current state of the tree, and count it under `method`."""
         if plan.is_recursive:
             self._traffic.recursive_reads_count += 1
-        tree, now_ns = self._tree, self._backend.now_ns()
+        tree = self._tree
+        now_ns = self._backend.now_ns()
         try:
             node = tree.get(plan.path, now_ns)
             if plan.is_raw:

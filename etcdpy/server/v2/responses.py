@@ -58,7 +58,8 @@ class KeysResponses:
         self.traffic.succeeded(method, exchange.path, took_ns)
         if self.metering is not None:
             self.metering.count(exchange, len(body), took_ns)
-        renderer, raft = self.renderer, self.backend.raft_status()
+        renderer = self.renderer
+        raft = self.backend.raft_status()
         is_short = len(body) <= BUFFERED_BYTES_MAX
         if is_short and exchange.framing is DEFAULT_FRAMING and exchange.body is None:
             connection = exchange.connection

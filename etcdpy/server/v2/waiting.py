@@ -46,7 +46,8 @@ class Waits:
         """Begin a long poll or a stream: register a watcher, whose events a `WatchFeed` sends."""
         if exchange.is_done:  # the client left during its password check; nothing would unwatch
             return
-        backend, responses = self._backend, self._responses
+        backend = self._backend
+        responses = self._responses
         responses.traffic.watches_count += 1
         try:
             watcher = backend.watch(

@@ -45,7 +45,8 @@ class EventRenderer:
         if known is not None:
             return known[1]
         if self._size_bytes >= RENDERED_BYTES_MAX or len(self._bodies) >= 4 * PENDING_MAX:
-            self._bodies, self._size_bytes = {}, 0
+            self._bodies = {}
+            self._size_bytes = 0
         body = render_event(event)
         self._bodies[id(event)] = (event, body)
         self._size_bytes += len(body)
@@ -325,7 +326,8 @@ def turn_away(exchange: Exchange, response: wire.Response) -> None:
     whole body is sent, and the connection is later closed in place of the last chunk. nginx gets
     only the close.
     """
-    loop, is_nginx = exchange.connection.server.loop, is_default_nginx(exchange.head)
+    loop = exchange.connection.server.loop
+    is_nginx = is_default_nginx(exchange.head)
     if exchange.framing.is_http10 and not is_nginx:  # or HTTP/2: there are no chunks
         loop.call_later(TURN_AWAY_S, exchange.respond, response)
         return

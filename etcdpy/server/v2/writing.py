@@ -31,7 +31,9 @@ class Write:
 
     def admit(self) -> None:
         """Start the write, or queue it while too many others are in flight."""
-        responses, plan, exchange = self._responses, self._plan, self._exchange
+        responses = self._responses
+        plan = self._plan
+        exchange = self._exchange
         if plan.needs_directory:
             node = responses.backend.tree.find_node(plan.command.path)
             if node is not None and node.children is None:
@@ -50,7 +52,9 @@ class Write:
 
     def start(self) -> None:
         """Propose the command. The applier later calls `set_result` or `set_exception`."""
-        responses, command, exchange = self._responses, self._plan.command, self._exchange
+        responses = self._responses
+        command = self._plan.command
+        exchange = self._exchange
         receiver: ResultReceiver = self
         if exchange.head.method == "DELETE" and responses.metering is not None:
             deletions = responses.metering.deletions
@@ -64,9 +68,11 @@ class Write:
 
     def set_result(self, event: Event) -> None:
         """Respond with the event that the tree returned."""
-        plan, exchange = self._plan, self._exchange
+        plan = self._plan
+        exchange = self._exchange
         try:
-            status, method = plans.status_of(event), exchange.head.method
+            status = plans.status_of(event)
+            method = exchange.head.method
             if plan.is_raw:
                 body = raw.render_new_key(event.node) if method == "POST" else b""
                 self._responses.respond_raw(status, body, event.node, exchange, method)

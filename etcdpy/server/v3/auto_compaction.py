@@ -86,7 +86,8 @@ class PeriodicPolicy:
         return oldest if self._sample_count >= self._sample_count_min else 0
 
     def compacted(self, revision: int) -> None:
-        self._sample_count, self._sample_count_min = 0, SAMPLES_PER_INTERVAL
+        self._sample_count = 0
+        self._sample_count_min = SAMPLES_PER_INTERVAL
 
 
 class AutoCompactor:
@@ -122,7 +123,8 @@ class AutoCompactor:
         self._revision = 0
 
     def _tick(self) -> None:
-        backend, policy = self._backend, self._policy
+        backend = self._backend
+        policy = self._policy
         revision = policy.tick(backend.kv_machine.store.revision)
         leads = backend.raft.leader_id == backend.member_id
         if not revision or not leads or not backend.supports_v3 or self._revision:

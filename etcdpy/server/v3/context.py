@@ -193,7 +193,8 @@ class ServiceContext:
         If it does not, propose the NOSPACE alarm and fail the call once the alarm is applied.
         Raises: EtcdError.
         """
-        backend, cost = self.backend, cost_of(request)
+        backend = self.backend
+        cost = cost_of(request)
         if cost and backend.size.is_disk_full:
             # The alarm alone would reject the write only after it has taken space in the log.
             raise V3Error(NO_SPACE)
@@ -235,7 +236,8 @@ class ServiceContext:
             backend.propose(command, proposal, proposal)
             return
         call = proposal.call
-        timeout_ns, deadline = call.head.timeout_ns, None
+        timeout_ns = call.head.timeout_ns
+        deadline = None
         if timeout_ns is not None:
             deadline = (timeout_ns / NS_PER_S, (perf_counter_ns() - call.began_ns) / NS_PER_S)
         client = call.sender.origin.v3_client(call.head.token)
@@ -252,7 +254,8 @@ class ServiceContext:
             assert self.send_deferred is not None
             self.send_deferred(self, call, result)
         else:
-            job, sender = ResponseJob(call, encode_result(result, header)), call.sender
+            job = ResponseJob(call, encode_result(result, header))
+            sender = call.sender
             self.scheduler.add(job, sender.origin.v3_client(call.head.token), sender)
 
 

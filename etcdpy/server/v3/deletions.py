@@ -56,7 +56,8 @@ class DeletingProposal(Proposal):
 
     def finish(self, result: Result) -> None:
         """Record the deletion, and send the response."""
-        log, deleter = self.context.backend.deletions, self._find_deleter()
+        log = self.context.backend.deletions
+        deleter = self._find_deleter()
         if isinstance(result, RevokeResult):
             record_keys(log, deleter, "LeaseRevoke", result.keys, result.revision)
         else:
@@ -107,7 +108,8 @@ class DeletingProposal(Proposal):
         )
 
     def _find_deleter(self) -> Deleter:
-        origin, user = self.call.sender.origin, self._command.user
+        origin = self.call.sender.origin
+        user = self._command.user
         if user and self.call.head.token is not None:
             return Deleter(make_client(USER, user, V3), origin.address)
         return Deleter(origin.account.client, origin.address)

@@ -50,7 +50,8 @@ class HeldHistory:
 
     def _is_needed(self) -> bool:
         held_bytes = self._backend.kv_machine.sweeper.held_bytes
-        size, quota = self._backend.size, self._backend.limits.keys_bytes
+        size = self._backend.size
+        quota = self._backend.limits.keys_bytes
         if size.is_disk_full and size.is_own_disk_full:
             return held_bytes >= USEFUL_BYTES_MIN
         return quota > 0 and held_bytes > max(2 * quota, ALLOWED_BYTES_MIN)
@@ -59,7 +60,8 @@ class HeldHistory:
         self._needed_s = self._needed_s + CHECK_S if self._is_needed() else 0.0
         readers = [one for one in self.readers if one.pins_history()]
         if self._needed_s >= STALL_S:  # not at once, so that a fast backup survives a compaction
-            self._needed_s, reason = 0.0, "the member needs the space of the compacted history"
+            self._needed_s = 0.0
+            reason = "the member needs the space of the compacted history"
             if readers:
                 log.warning("resetting %d slow responses because %s", len(readers), reason)
         else:

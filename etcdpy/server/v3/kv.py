@@ -96,7 +96,8 @@ class DeleteRange(Unary):
 
     def handle_request(self, call: Call, message: bytes) -> None:
         """Handle a DeleteRangeRequest."""
-        request, context = read_delete_range(message), self._context
+        request = read_delete_range(message)
+        context = self._context
         context.check_available(call)
         check_request(request, 0)
         command = Command(DELETE_RANGE, request, message)
@@ -152,7 +153,8 @@ class Compact(Unary):
 
     def handle_request(self, call: Call, message: bytes) -> None:
         """Handle a CompactionRequest."""
-        request, context = read_compaction(message), self._context
+        request = read_compaction(message)
+        context = self._context
         context.check_available(call)
         kind = PhysicalCompaction if request.physical else Proposal
         command = Command(COMPACT, request, message)

@@ -24,7 +24,9 @@ def parse_with_password(kind: type[M], data: bytes) -> tuple[M, str]:
     The field is a string, which protobuf rejects unless it is UTF-8, but etcd accepts any bytes.
     All fields of `kind` must be length-delimited. Raises: MalformedError.
     """
-    reader, password, others = Reader(data, kind.DESCRIPTOR.name), b"", []
+    reader = Reader(data, kind.DESCRIPTOR.name)
+    password = b""
+    others = []
     while reader.next():
         field = kind.DESCRIPTOR.fields_by_number.get(reader.field)
         if field is None:

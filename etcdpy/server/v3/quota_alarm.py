@@ -58,12 +58,16 @@ class QuotaAlarm:
         Deletions and compactions never raise it: they are how an operator frees space.
         """
         backend = self._backend
-        store, quota = backend.kv_machine.store, backend.limits.keys_bytes
-        put_count, lease_count = store.put_count, len(store.leases)
+        store = backend.kv_machine.store
+        quota = backend.limits.keys_bytes
+        put_count = store.put_count
+        lease_count = len(store.leases)
         has_grown = store.alarms is self._alarms and (
             put_count > self._put_count or lease_count > self._lease_count
         )
-        self._alarms, self._put_count, self._lease_count = store.alarms, put_count, lease_count
+        self._alarms = store.alarms
+        self._put_count = put_count
+        self._lease_count = lease_count
         if self._is_replaying:
             return
         if not backend.is_serving:
@@ -97,7 +101,8 @@ class QuotaAlarm:
         return backend.supports_v3_alarms and not (self._is_proposed or is_active)
 
     def _propose(self) -> None:
-        backend, self._is_proposed = self._backend, True
+        backend = self._backend
+        self._is_proposed = True
         waiter = BackgroundWaiter(self._on_raised, self._on_error)
         waiter.propose(backend, quota_alarm_command(backend, is_on=True))
 
@@ -124,7 +129,8 @@ class _Disarmer:
 
     def poll(self) -> None:
         """Compare the size with the quota, and propose to clear the alarm if it is time."""
-        backend, now_s = self._backend, self._loop.time()
+        backend = self._backend
+        now_s = self._loop.time()
         is_raised = (NOSPACE, backend.member_id) in backend.kv_machine.store.alarms.automatic
         if backend.size.is_disk_full:
             self._disk_full_s = now_s
@@ -146,7 +152,8 @@ class _Disarmer:
             self._propose()
 
     def _has_room(self) -> bool:
-        backend, quota = self._backend, self._backend.limits.keys_bytes
+        backend = self._backend
+        quota = self._backend.limits.keys_bytes
         if backend.size.is_disk_full:
             return False
         # A member that is still starting may be replaying an earlier state.
@@ -158,12 +165,14 @@ class _Disarmer:
         waiter.propose(self._backend, quota_alarm_command(self._backend, is_on=False))
 
     def _on_applied(self) -> None:
-        self._is_proposed, self._since_s = False, None
+        self._is_proposed = False
+        self._since_s = None
         backend = self._backend
         if (NOSPACE, backend.member_id) in backend.kv_machine.store.alarms.active:
             return  # an operator raised it in the meantime
         event = "cleared this member's NOSPACE alarm because its data fits the quota again"
-        size_bytes, quota = backend.size.in_use, backend.limits.keys_bytes
+        size_bytes = backend.size.in_use
+        quota = backend.limits.keys_bytes
         extra = fields(event, current_db_size_bytes=size_bytes, quota_size_bytes=quota)
         log.log(NOTICE, "%s (size: %d, quota: %d bytes)", event, size_bytes, quota, extra=extra)
 

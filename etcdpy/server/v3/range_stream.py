@@ -34,7 +34,8 @@ class RangeStream(Unary):
 
     def handle_request(self, call: Call, message: bytes) -> None:
         """Handle a RangeRequest."""
-        request, context = read_range(message), self._context
+        request = read_range(message)
+        context = self._context
         context.check_available(call)
         check_request(request, 0)
         check_sorting(request)
@@ -82,7 +83,9 @@ class _Stream(ReadJob):
 
     def run(self) -> Steps:
         """Wait for memory, then send the parts as the client reads them. Raises: EtcdError."""
-        context, cursor, grant = self.context, self._cursor, self.grant
+        context = self.context
+        cursor = self._cursor
+        grant = self.grant
         key_count, _ = estimate_cost(context.kv_machine.store, self._request)
         is_large = key_count > SMALL_KEYS_MAX
         # Until the sizes are known, allow for two parts that each end with a large value.

@@ -80,7 +80,8 @@ class ReadJob:
 
     def try_reply(self, parts: list[bytes]) -> bool:
         """Send a response that is loaded already, instead of `start`, if there is room for it."""
-        call, size = self.call, sum(map(len, parts))
+        call = self.call
+        size = sum(map(len, parts))
         if call.is_over:
             self.release()
             return True
@@ -92,7 +93,8 @@ class ReadJob:
 
     def step(self) -> bool:
         """Run one step, and return whether another can follow immediately."""
-        steps, is_done = self._steps, True
+        steps = self._steps
+        is_done = True
         try:
             if steps is not None and not self.call.is_over:
                 self._is_paused = bool(next(steps))
@@ -157,7 +159,8 @@ class ReadJob:
 
 def start_read(context: ServiceContext, call: Call, request: V3Request) -> None:
     """Serve a Range or a read-only Txn. Most end in their first step, and need no job."""
-    scheduler, kv_machine = context.scheduler, context.kv_machine
+    scheduler = context.scheduler
+    kv_machine = context.kv_machine
     began_s = None if call.is_over or sorts_by_value(request) else scheduler.try_begin_step()
     if began_s is None:
         SlicedRead(context, call, request).start()
@@ -209,7 +212,9 @@ class SlicedRead(ReadJob):
     def take_over(self, reading: ReadOperation, is_selected: bool, began_ns: int) -> None:
         """Like `start`, for a read whose first step has run."""
         reading.pin()
-        self._reading, self._is_selected, self._began_ns = reading, is_selected, began_ns
+        self._reading = reading
+        self._is_selected = is_selected
+        self._began_ns = began_ns
         self.start()
 
     def unpin(self) -> None:
@@ -230,9 +235,13 @@ class SlicedRead(ReadJob):
 
     def run(self) -> Steps:
         """Select the entries, then send their versions. Raises: EtcdError."""
-        context, request = self.context, self._request
-        reading, is_selected = self._reading, self._is_selected
-        key_count, held_bytes, is_by_value = 0, 0, sorts_by_value(request)
+        context = self.context
+        request = self._request
+        reading = self._reading
+        is_selected = self._is_selected
+        key_count = 0
+        held_bytes = 0
+        is_by_value = sorts_by_value(request)
         if reading is None:
             store = context.kv_machine.store
             reading = self._reading = ReadOperation(store, request, loads_values=False)
@@ -265,7 +274,10 @@ class SlicedRead(ReadJob):
         self, reading: ReadOperation, body: ResponseBody, held_bytes: int, is_large: bool
     ) -> Steps:
         """Send a response, as a whole or in batches. `held_bytes` is the memory of its entries."""
-        call, grant, rest, size = self.call, self.grant, deque(body.parts), body.size
+        call = self.call
+        grant = self.grant
+        rest = deque(body.parts)
+        size = body.size
         body.parts = []
         may_evict = may_evict_for(sum([len(one.items) for one in rest if isinstance(one, KvList)]))
         is_short = size <= PIECE_BYTES and call.sender.buffered_bytes <= BACKLOG_BYTES_MAX
@@ -309,7 +321,8 @@ def _load(
     reading: ReadOperation, rest: deque[bytes | KvList], bytes_max: int, may_evict: bool
 ) -> Work[ResponseBody]:
     """Remove the next parts of a response, at least one, and return them with their values."""
-    batch, budget = ResponseBody(), WorkBudget()
+    batch = ResponseBody()
+    budget = WorkBudget()
     while rest:
         part = rest[0]
         size = _size_of(part)

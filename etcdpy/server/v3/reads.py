@@ -34,7 +34,8 @@ def check_sorting(request: V3Request | None) -> None:
     transactions with such ranges, and these must still be accepted.
     """
     if isinstance(request, RangeRequest):
-        order, target = request.sort_order, request.sort_target
+        order = request.sort_order
+        target = request.sort_target
         if not (SORT_NONE <= order <= SORT_DESCEND and BY_KEY <= target <= BY_VALUE):
             raise V3Error(INVALID_SORT)
     elif isinstance(request, TxnRequest):

@@ -93,7 +93,8 @@ class ResponseBody:
         while begin < len(items):
             end = max(begin + 1, bisect_right(ends, offset + BATCH_BYTES))
             self.parts.append(KvList(items[begin:end], tag, ends[end - 1] - offset, has_stubs))
-            begin, offset = end, ends[end - 1]
+            begin = end
+            offset = ends[end - 1]
 
     def add_message(self, field_tags: tuple[bytes, bytes], message: "ResponseBody") -> None:
         """Append a message wrapped in two nested fields, whose tags are (outer, inner)."""
@@ -112,7 +113,8 @@ class ResponseBody:
             size += len(data)
             if size >= PIECE_BYTES // 2:
                 yield b"".join(waiting)
-                waiting, size = [], 0
+                waiting = []
+                size = 0
         yield b"".join(waiting)
 
 
@@ -163,21 +165,24 @@ def _maybe_encode_txn(result: TxnResult) -> bytes | None:
     responses = result.responses
     if not responses:
         return fields
-    response, count = responses[0], len(responses)
+    response = responses[0]
+    count = len(responses)
     if fields and count == 1 and isinstance(response, PutResult) and response.prev_kv is None:
         revision = varint(response.revision)
         return _SUCCESSFUL_PUTS[len(revision)] + revision
     repeat_count = count if responses.count(response) == count else 1
     if repeat_count == 1 and count > _SHORT_OPERATIONS_MAX:
         return None
-    header, header_revision = b"", -1
+    header = b""
+    header_revision = -1
     for response in responses[: count // repeat_count]:
         inner = maybe_encode_short(response)
         if inner is None or len(fields) + len(inner) * repeat_count > PIECE_BYTES:
             return None
         nested_revision = -1 if isinstance(response, TxnResult) else response.revision
         if nested_revision != header_revision or not header:  # most operations share a header
-            header, header_revision = _inner_header(response), nested_revision
+            header = _inner_header(response)
+            header_revision = nested_revision
         size = len(header) + len(inner)
         head = _response_tag(response) + varint(size)
         parts = [tags.TXN_RESPONSE_RESPONSES, varint(len(head) + size), head, header, inner]

@@ -60,6 +60,7 @@ class StreamGate:
     def update(self, refusal: str) -> None:
         """End all streams with `refusal`, unless it is empty. Call this regularly."""
         calls = [call for call in self._calls if not call.is_over]
-        self._refusal, self._calls = refusal, [] if refusal else calls
+        self._refusal = refusal
+        self._calls = [] if refusal else calls
         for call in calls if refusal else ():
             call.abort(Code.UNAVAILABLE, refusal)

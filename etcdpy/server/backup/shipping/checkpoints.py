@@ -35,7 +35,8 @@ SNAPSHOT_RETRY_S: Final = 1.0
 
 async def take_snapshot(context: Context, index_min: int) -> Mark:
     """Return the mark of a snapshot at `index_min` or later, which is taken if there is none."""
-    loop, due_s = running_loop(), 0.0
+    loop = running_loop()
+    due_s = 0.0
     while (mark := context.find_snapshot()) is None or mark.log_index < index_min:
         if loop.time() >= due_s:
             context.replica.request_snapshot()
@@ -64,8 +65,10 @@ class Checkpointer:
 
     async def inspect(self) -> None:
         """Check on the target that the timeline's end is restorable. Raises: BackupError."""
-        context, progress = self._context, self._progress
-        log_end, timeline = progress.log_end.log_index, progress.timeline
+        context = self._context
+        progress = self._progress
+        log_end = progress.log_end.log_index
+        timeline = progress.timeline
         found = await context.checkpoint_worker.run_limited(
             inspect, context.archive, timeline, log_end, progress.inventory
         )
@@ -76,7 +79,8 @@ class Checkpointer:
             self._set_newest(found.checkpoint)
             progress.log_bytes = sum(one.size_bytes for one in found.segments)
         self._uploader.keep_only(found.chunks)
-        mark, expected = _mark_of(found.usable), progress.checkpoint
+        mark = _mark_of(found.usable)
+        expected = progress.checkpoint
         if expected is not None and (mark is None or mark.log_index < expected.log_index):
             context.note_damage(
                 f"the newest checkpoint of timeline {timeline} is missing, damaged or incomplete;"
@@ -115,7 +119,8 @@ class Checkpointer:
 
     def is_due(self) -> bool:
         """Return whether the timeline needs a checkpoint."""
-        context, progress = self._context, self._progress
+        context = self._context
+        progress = self._progress
         if progress.checkpoint is None or progress.needs_checkpoint:
             return True
         if progress.log_end.log_index <= progress.checkpoint.log_index:
@@ -126,7 +131,8 @@ class Checkpointer:
 
     def _estimate_bytes(self) -> int:
         """Return about how much a checkpoint would upload now."""
-        replica, newest = self._context.replica, self._newest
+        replica = self._context.replica
+        newest = self._newest
         is_own = newest is not None and newest.store_id == replica.storage.snapshots.store_id
         sizes = {file.name: file.size_bytes for file in newest.files} if newest and is_own else {}
         return replica.storage.snapshot_bytes() + sum(
@@ -139,7 +145,9 @@ class Checkpointer:
 
     async def take(self) -> None:
         """Upload a checkpoint. Raises: BackupError; FatalError for the member's own files."""
-        context, progress, replica = self._context, self._progress, self._context.replica
+        context = self._context
+        progress = self._progress
+        replica = self._context.replica
         storage = replica.storage
         if not self._index_min:
             self._index_min = 1 if progress.needs_checkpoint else replica.status.applied
@@ -149,7 +157,8 @@ class Checkpointer:
         while True:
             index_min = max(self._index_min, progress.log_start, self._newest_index + 1)
             mark = await take_snapshot(context, index_min)
-            log_bytes, uploaded_bytes = progress.log_bytes, context.counters.checkpoint_bytes
+            log_bytes = progress.log_bytes
+            uploaded_bytes = context.counters.checkpoint_bytes
             try:
                 checkpoint = await self._upload(storage.snapshot_meta(), mark)
                 break
@@ -161,7 +170,8 @@ class Checkpointer:
                     self._renew_snapshot()
                     raise
         self._set_newest(checkpoint)
-        self._newest_index, self._index_min = mark.log_index, 0
+        self._newest_index = mark.log_index
+        self._index_min = 0
         progress.log_bytes -= log_bytes
         progress.set_checkpoint(mark)
         context.counters.checkpoint_count += 1

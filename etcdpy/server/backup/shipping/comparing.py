@@ -19,8 +19,11 @@ _TIME_S_MAX: Final = 253_402_300_799
 
 async def compare(context: Context) -> tuple[bool, tuple[str, ...]]:
     """Return whether the backup is known to be ahead of the log, and lines for the operator."""
-    archive, storage, timeline = context.archive, context.replica.storage, find_timeline_id(context)
-    url, index = archive.target.url, storage.last_index()
+    archive = context.archive
+    storage = context.replica.storage
+    timeline = find_timeline_id(context)
+    url = archive.target.url
+    index = storage.last_index()
     try:
         async with asyncio.timeout(TIMEOUT_S):
             run = context.verify_worker.run

@@ -52,7 +52,9 @@ class Context:
         If the clock has been set, all recorded times move with it. Ages therefore stay right, and a
         wrong clock leaves a trace only in the objects that are uploaded while it is wrong.
         """
-        before_ns, now_ns, after_ns = steady_ns(), self.replica.clock.now_ns(), steady_ns()
+        before_ns = steady_ns()
+        now_ns = self.replica.clock.now_ns()
+        after_ns = steady_ns()
         step_ms = (now_ns - before_ns) // NS_PER_MS - self._offset_ms
         if abs(step_ms) > STEP_MIN_MS + (after_ns - before_ns) // NS_PER_MS:
             self._offset_ms += step_ms
@@ -65,7 +67,8 @@ class Context:
 
     def mark(self) -> Mark:
         """Record and return the mark of the last applied entry."""
-        applied, revision = self.replica.status.applied, self.replica.kv_machine.store.revision
+        applied = self.replica.status.applied
+        revision = self.replica.kv_machine.store.revision
         self.marks.add(Mark(applied, revision, self.now_ms()))
         return self.marks.last
 
@@ -92,7 +95,8 @@ class Context:
 
     def note_capture(self) -> None:
         """Record that the state as it is now becomes a snapshot, unless that fails."""
-        mark, saved = self.mark(), self.find_snapshot()
+        mark = self.mark()
+        saved = self.find_snapshot()
         self._captures = {one.log_index: one for one in (saved, mark) if one is not None}
 
     def find_snapshot(self) -> Mark | None:

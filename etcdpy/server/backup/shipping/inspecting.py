@@ -37,7 +37,8 @@ def inspect(archive: Archive, timeline: str, log_end: int, inventory: Inventory)
         return Inspection(chunks)
     index = end = last_index = checkpoints[-1].log_index
     checkpoint = find_checkpoint(archive, checkpoints[-1])
-    missing_index, segments = 0, []
+    missing_index = 0
+    segments = []
     for segment in segments_from(archive, timeline, max(0, index - SEGMENT_ENTRIES_MAX)):
         last_index = max(last_index, segment.last)
         is_wanted = segment.first <= log_end and segment.last > end

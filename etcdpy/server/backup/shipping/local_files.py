@@ -47,7 +47,8 @@ class VersionReader:
 
     def repair(self, record: Record) -> None:
         """Make a damaged record intact on disk, from which it is uploaded. Raises: FatalError."""
-        name, recover = versions_name(record.number), self._directory.recover
+        name = versions_name(record.number)
+        recover = self._directory.recover
         if recover is None or record.encode(recover(record)) != self.read(
             name, record.offset, record.size
         ):
@@ -77,9 +78,12 @@ def verify_file(reader: VersionReader, state: FileState, skipped: Sizes) -> Size
 
     Raises: FatalError.
     """
-    dead, first, end = state.dead_marks(), 0, Sizes(0, 0)
+    dead = state.dead_marks()
+    first = 0
+    end = Sizes(0, 0)
     for table, entries in read_blocks(reader, state):
-        count, offset = len(table.serials), end.versions
+        count = len(table.serials)
+        offset = end.versions
         end = Sizes(
             offset + sum(table.sizes) + CHECKSUM_BYTES * count, entries.offset + entries.size
         )

@@ -39,7 +39,8 @@ class Progress:
 
     def skip_to(self, mark: Mark) -> None:
         """Continue the log after `mark`, without the entries up to it."""
-        self.log_start, self.log_end = mark.log_index, mark
+        self.log_start = mark.log_index
+        self.log_end = mark
 
     def note_gap(self, index: int) -> None:
         """Record that the target lacks the entry at `index`, or may lack it."""

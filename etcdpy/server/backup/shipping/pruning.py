@@ -32,7 +32,8 @@ class Pruner:
 
     async def prune(self) -> None:
         """Remove what has expired. Raises: BackupError, after trying all timelines; EtcdError."""
-        context, failure = self._context, None
+        context = self._context
+        failure = None
         now_ms = context.now_ms()
         cutoff_ms = self._horizon.cutoff_ms(now_ms, _steady_ms())
         recorded = filter(is_timeline_id, find_lineage(context.replica.tree))
@@ -50,12 +51,15 @@ class Pruner:
             raise failure
 
     async def _has_run_on(self, timeline: str, successor: str) -> bool:
-        context, end_ms = self._context, begin_ms_of(successor) + OVERLAP_MAX_MS
+        context = self._context
+        end_ms = begin_ms_of(successor) + OVERLAP_MAX_MS
         return await context.verify_worker.run(is_written_after, context.archive, timeline, end_ms)
 
     async def _prune(self, timeline: str, cutoff_ms: int, now_ms: int) -> None:
-        context, index_end = self._context, None
-        archive, run = context.archive, context.verify_worker.run
+        context = self._context
+        index_end = None
+        archive = context.archive
+        run = context.verify_worker.run
         while True:
             expired = await run(find_expired, archive, timeline, cutoff_ms, now_ms, index_end)
             if expired is None:

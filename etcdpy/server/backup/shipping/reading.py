@@ -20,7 +20,9 @@ async def read_entries(context: "Context", first: int, last: int) -> list[Entry]
     """
     storage = context.replica.storage
     entries: list[Entry] = []
-    low, end, left_bytes = first, min(last + 1, first + SEGMENT_ENTRIES_MAX), SEGMENT_BYTES
+    low = first
+    end = min(last + 1, first + SEGMENT_ENTRIES_MAX)
+    left_bytes = SEGMENT_BYTES
     while storage.first_index() <= low < end and left_bytes > 0:
         in_memory = storage.first_in_memory()
         if low >= in_memory:

@@ -157,7 +157,8 @@ def find_tip(archive: Archive, timeline: str, applied: int) -> Tip:
     """Find the newest objects, without listing many more than those. Blocking."""
 
     def search(folder: str, read: Callable[[str, int], _T | None]) -> Iterator[_T]:
-        distance, is_found = _SEARCH_FACTOR, False
+        distance = _SEARCH_FACTOR
+        is_found = False
         while not is_found:
             low = max(0, applied - distance)
             path = f"{timeline}/{folder}"
@@ -204,7 +205,8 @@ async def _find_conflict(context: Context, tip: Tip) -> str:
 
 async def _differs(context: Context, segment: Segment) -> bool:
     """Compare a segment with as much of it as the member's log still has."""
-    storage, shipped = context.replica.storage, segment.entries
+    storage = context.replica.storage
+    shipped = segment.entries
     begin, end = shipped[0].index, shipped[-1].index
     if end + 1 >= storage.first_index() and storage.term(end) != shipped[-1].term:
         return True

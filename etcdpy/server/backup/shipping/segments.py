@@ -27,7 +27,8 @@ class SegmentShipper:
 
     async def ship(self) -> None:
         """Ship all entries that have been applied by now. Raises: BackupError, FatalError."""
-        context, progress = self._context, self._progress
+        context = self._context
+        progress = self._progress
         last = context.mark().log_index
         while progress.log_end.log_index < last:
             first = progress.log_end.log_index + 1
@@ -54,7 +55,8 @@ class SegmentShipper:
 
     def _find_restart(self) -> Mark:
         """Return the first place in the member's log that is or can become a checkpoint."""
-        context, checkpoint = self._context, self._progress.checkpoint
+        context = self._context
+        checkpoint = self._progress.checkpoint
         compacted = context.replica.storage.first_index() - 1
         if checkpoint is not None and checkpoint.log_index >= compacted:
             return checkpoint

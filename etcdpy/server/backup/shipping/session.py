@@ -129,9 +129,11 @@ class Session:
             ]
         checkpoints = spawn(self._ship_checkpoints(progress, checkpointer), "backup of checkpoints")
         self._tasks += [checkpoints, *self._checks]
-        loop, shipper = running_loop(), SegmentShipper(self._context, progress)
+        loop = running_loop()
+        shipper = SegmentShipper(self._context, progress)
         while True:
-            is_last, began_s = self._is_ending.is_set(), loop.time()
+            is_last = self._is_ending.is_set()
+            began_s = loop.time()
             await self._attempt("log", shipper.ship)
             if is_last:
                 return
@@ -180,7 +182,8 @@ class Session:
 
     async def _probe(self, progress: Progress) -> None:
         """Notice a wiped or replaced target with one short listing, whatever else is running."""
-        context, expected = self._context, progress.checkpoint
+        context = self._context
+        expected = progress.checkpoint
         list_checkpoints = context.archive.list_checkpoints
         listed = await context.log_worker.run_limited(list_checkpoints, progress.timeline)
         is_listed = any(info[:3] == expected for info in listed)
@@ -196,11 +199,13 @@ class Session:
             context.counters.wipe = None
 
     async def _verify_and_prune(self, progress: Progress) -> None:
-        context, loop = self._context, running_loop()
+        context = self._context
+        loop = running_loop()
         verifier = Verifier(context, progress)
         pruner = Pruner(context, progress, verifier, self.term)
         interval_s = context.limit_interval_s(UPKEEP_INTERVAL_S)
-        verify_s, prune_s = 0.0, loop.time() + min(interval_s, FIRST_PRUNING_S)
+        verify_s = 0.0
+        prune_s = loop.time() + min(interval_s, FIRST_PRUNING_S)
         retry_s = PAUSE_MIN_S
         while True:
             if (loop.time() >= verify_s or verifier.is_outdated) and not progress.needs_checkpoint:

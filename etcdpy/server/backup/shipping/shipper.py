@@ -114,7 +114,8 @@ class Shipper:
 
     def limit_compaction(self, index: int) -> int:
         """Return how far the log may be compacted, given that it could be up to `index`."""
-        context, session = self._context, self._session
+        context = self._context
+        session = self._session
         storage = context.replica.storage
         if session is None:
             needed = context.marks.index_at(context.now_ms() - int(FOLLOWER_HOLD_S * 1000))
@@ -136,7 +137,8 @@ class Shipper:
         return low
 
     def _tick(self) -> None:
-        context, raft = self._context, self._context.replica.status
+        context = self._context
+        raft = self._context.replica.status
         context.mark()
         self._check_key()
         session = self._session
@@ -176,15 +178,18 @@ class Shipper:
             )
 
     def _is_current(self, session: Session) -> bool:
-        raft, progress = self._context.replica.status, session.progress
+        raft = self._context.replica.status
+        progress = session.progress
         # A deposed leader's proposal of a new timeline can arrive late.
         is_replaced = progress is not None and progress.timeline != find_timeline_id(self._context)
         return raft.term == session.term and raft.has_applied_term_start and not is_replaced
 
     def status(self) -> ShippingStatus:
         """Return the current state. This does no I/O."""
-        context, session = self._context, self._session
-        url, timeline = context.archive.target.url, find_timeline_id(context)
+        context = self._context
+        session = self._session
+        url = context.archive.target.url
+        timeline = find_timeline_id(context)
         if session is None:
             return ShippingStatus(url, timeline, is_shipping=False)
         index = _restorable_index(session)

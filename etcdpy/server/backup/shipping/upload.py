@@ -82,8 +82,10 @@ class Uploader:
 
     def upload(self, meta: SnapshotMeta, mark: Mark) -> Checkpoint:
         """Upload the snapshot at `meta`. Raises: BackupError; FatalError for the member's files."""
-        snapshots, index = self._snapshots, meta.index
-        files, path = snapshots.files, snapshots.path_of(meta)
+        snapshots = self._snapshots
+        index = meta.index
+        files = snapshots.files
+        path = snapshots.path_of(meta)
         try:
             self._note_progress()
             with snapshots.open(meta) as reader, opened(files, path) as handle:

@@ -35,13 +35,15 @@ class Verifier:
     @property
     def is_outdated(self) -> bool:
         """Whether the verified state is old and the target has a current one, after an outage."""
-        context, log_end = self._context, self._progress.log_end.log_index
+        context = self._context
+        log_end = self._progress.log_end.log_index
         is_old = context.now_ms() - context.counters.verified_ms > PAUSE_MAX_S * 1000
         return self.has_passed and is_old and context.age_s_after(log_end) < PAUSE_MIN_S
 
     def take_pause_s(self) -> float:
         """Return the pause that makes up for what has been read since the previous call."""
-        pause_s, self._read_bytes = self._read_bytes / AVERAGE_BYTES_PER_S, 0
+        pause_s = self._read_bytes / AVERAGE_BYTES_PER_S
+        self._read_bytes = 0
         return self._context.limit_interval_s(min(max(pause_s, PAUSE_MIN_S), PAUSE_MAX_S))
 
     async def verify_newest(self) -> None:
@@ -49,8 +51,11 @@ class Verifier:
 
         Damage is left to the next inspection, which replaces the objects with a checkpoint.
         """
-        context, progress, loop = self._context, self._progress, running_loop()
-        self.has_passed, log_end = False, progress.log_end.log_index
+        context = self._context
+        progress = self._progress
+        loop = running_loop()
+        self.has_passed = False
+        log_end = progress.log_end.log_index
         state_s = loop.time() - context.age_s_after(log_end)
         found = await context.verify_worker.run_limited(
             inspect, context.archive, progress.timeline, log_end, progress.inventory
@@ -69,7 +74,9 @@ class Verifier:
 
     async def _verify(self, names: Iterable[str]) -> bool:
         """Read all objects, even after a damaged one, because others may be damaged too."""
-        context, progress, is_intact = self._context, self._progress, True
+        context = self._context
+        progress = self._progress
+        is_intact = True
         for name in names:
             size_bytes = 0
             try:

@@ -51,7 +51,8 @@ def writes_of(store: Store, commands: Sequence[Command]) -> list[Write]:
     """Return the commands that may have changed keys. `store` is the state after the last one."""
     requests = [command.request for command in commands]
     toggled = {(each.kind, each.member) for each in requests if isinstance(each, AlarmRequest)}
-    surely_on, maybe_on = Alarms(), Alarms()
+    surely_on = Alarms()
+    maybe_on = Alarms()
     surely_on.active, maybe_on.active = store.alarms.active - toggled, store.alarms.active | toggled
     leases: dict[int, bool | None] = {lease.id: True for lease in store.leases}
     leases |= {each.id: None for each in requests if isinstance(each, LeaseGrant | LeaseRevoke)}
@@ -86,7 +87,8 @@ def effect_of(write: Write, store: Store) -> Effect:
     operations = [write.request]
     if isinstance(write.request, TxnRequest):
         operations = list(_chosen(_decide(store, write.request)))
-    revision, is_certain = store.revision + 1, write.is_permitted
+    revision = store.revision + 1
+    is_certain = write.is_permitted
     changes: list[bytes] = []
     changed: dict[bytes, bytes | None] = {}
     for operation in operations:

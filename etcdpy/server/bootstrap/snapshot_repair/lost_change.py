@@ -78,7 +78,8 @@ def _hypotheses(timeline: Timeline, writes: Sequence[Write], rest: list[bytes]) 
 
 def _explains_revisions(timeline: Timeline, writes: Sequence[Write]) -> bool:
     """Return whether the writes could have produced the timeline's revisions, working backwards."""
-    gap, goal = timeline.gap, min(timeline.changes) - 1
+    gap = timeline.gap
+    goal = min(timeline.changes) - 1
     parsed = {number: list(map(decode_kv, each)) for number, each in timeline.changes.items()}
     revisions = {timeline.newest}  # the possible revisions after the current write
     has_reached_goal = False

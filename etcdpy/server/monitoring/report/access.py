@@ -88,7 +88,8 @@ class Viewer(NamedTuple):
 
     def can_see_client(self, kind: str, name: bytes, api: str) -> bool:
         """Return whether the caller may see a client. Only a user has an `api`."""
-        v2, v3 = self.v2, self.v3
+        v2 = self.v2
+        v3 = self.v3
         if kind == USER:
             access = v2 if api == V2 else v3
             return access.sees_all or _is_own(name, access.user)
@@ -154,7 +155,8 @@ async def _find_v3_access(caller: Caller, backend: Backend) -> V3Access:
             raise V3Error(INVALID_TOKEN)
         user, auth_revision = bearer
     else:
-        user, auth_revision = _certificate_name(caller), 0
+        user = _certificate_name(caller)
+        auth_revision = 0
         if user not in users.by_name:
             return V3Access(has_auth=True, sees_all=False, hidden_users=users.by_name)
     permissions = users.permissions_of(user, auth_revision)
@@ -169,9 +171,13 @@ async def _find_v2_access(caller: Caller, authorizer: Authorizer) -> V2Access:
     user = await authorizer.find_user(caller)
     if user is None:
         # As in the keys API, wrong credentials do not get the guest role.
-        name, is_root, role_names = "", False, [] if caller.authorization else [GUEST]
+        name = ""
+        is_root = False
+        role_names = [] if caller.authorization else [GUEST]
     else:
-        name, is_root, role_names = user.name, user.is_root, list(user.roles or ())
+        name = user.name
+        is_root = user.is_root
+        role_names = list(user.roles or ())
     roles = tuple(filter(None, map(authorizer.store.find_permissions, role_names)))
     hidden_users = () if is_root else authorizer.store.peek_user_names()
     return V2Access(True, name.encode("utf-8", "surrogateescape"), is_root, roles, hidden_users)

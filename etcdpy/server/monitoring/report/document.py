@@ -52,7 +52,8 @@ def describe_cluster(
     leader = max(leaders, key=lambda sample: sample.state.term, default=None)
     alarms = _merge_alarms(samples)
     loads = [sample.load for sample in samples.values()]
-    clients, prefixes = rank_clients(loads, viewer, query), rank_prefixes(loads, viewer, query)
+    clients = rank_clients(loads, viewer, query)
+    prefixes = rank_prefixes(loads, viewer, query)
     waiting = rank_waiting(parts, viewer, query)
     situation = describe_situation(parts, leader, size, is_operator=viewer.is_operator)
     return {
@@ -132,7 +133,8 @@ def _describe_member(part: Part, leader: Sample | None, *, has_alarm: bool) -> d
             ("leader", *_STATE_NUMBERS, "version", "is_compiled", "requests_per_s", "p99_ms")
         )
         return row | {"role": "unknown", "is_healthy": False, "error": outcome} | unknown
-    state, totals = outcome.state, describe_totals([(outcome.load.window_s, outcome.load.totals)])
+    state = outcome.state
+    totals = describe_totals([(outcome.load.window_s, outcome.load.totals)])
     is_impaired = state.is_apply_stuck or has_alarm or outcome.readiness.is_suspended
     is_impaired |= outcome.trouble.state not in ("", State.BACKUP_FAILING)
     return row | {

@@ -28,7 +28,8 @@ class Activity(AsyncMethod):
             )
         except ValueError as error:
             raise RpcError(Code.INVALID_ARGUMENT, f"etcdserver: {error}") from None
-        names, requester = call.certificate_names, CallRequester(call)
+        names = call.certificate_names
+        requester = CallRequester(call)
         credentials = Credentials(
             v3=Caller(call.head.token or b"", names, requester),
             v2=Caller(dict(call.head.metadata).get(V2_AUTHORIZATION, b""), names, requester),

@@ -76,7 +76,9 @@ def _can_see(viewer: Viewer, deletion: Deletion) -> bool:
 
 
 def _describe(deletion: Deletion, member_id: int, viewer: Viewer) -> dict[str, Any]:
-    kind, name, api = deletion.client_kind, deletion.client_name, deletion.client_api
+    kind = deletion.client_kind
+    name = deletion.client_name
+    api = deletion.client_api
     is_shown = bool(kind) and viewer.can_see_client(kind, name, api)
     has_address = is_shown and viewer.can_see_client(ADDRESS, deletion.address.encode(), "")
     client = {"kind": kind, "name": display_text(name), "api": api or None}
@@ -106,7 +108,8 @@ def _describe(deletion: Deletion, member_id: int, viewer: Viewer) -> dict[str, A
 
 def _prefix_of(deletion: Deletion) -> bytes:
     """Return the argument of `etcdctl restore` that covers all of the deleted keys."""
-    prefix, end = deletion.key, deletion.range_end
+    prefix = deletion.key
+    end = deletion.range_end
     if end != prefix_end(prefix):
         prefix = prefix[: 0 if end == NO_END else len(commonprefix((prefix, end)))]  # noqa: RUF071
     prefix = prefix.partition(b"\0")[0]  # no argument can contain this byte

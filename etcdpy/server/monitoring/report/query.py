@@ -33,7 +33,8 @@ class Query(NamedTuple):
     def parse(raw: bytes) -> "Query":
         """Parse `history`, `limit`, `sort`, `since`, `until` and `step`. Raises: ValueError."""
         values = dict(parse_qsl(raw.decode("latin-1"), max_num_fields=16))
-        history, limit = values.get("history", "0"), values.get("limit", "0")
+        history = values.get("history", "0")
+        limit = values.get("limit", "0")
         for name, text in ("history", history), ("limit", limit):
             if not (text.isascii() and text.isdigit() and len(text) < 10):
                 raise ValueError(f"{name} must be a whole number that is not negative")
@@ -58,7 +59,8 @@ class Query(NamedTuple):
             raise ValueError("until needs since")
         if max(abs(since_ms), abs(until_ms)) > NO_END_MS:
             raise ValueError("since or until is out of range")
-        rows_max, sort = rows_max or ROWS_DEFAULT, sort or SORT_ORDERS[0]
+        rows_max = rows_max or ROWS_DEFAULT
+        sort = sort or SORT_ORDERS[0]
         return Query(history_count, rows_max, sort, since_ms, until_ms or NO_END_MS)
 
     def resolve(self, now_ms: int) -> "Query":

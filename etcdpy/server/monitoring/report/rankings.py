@@ -49,12 +49,14 @@ def rank_clients(loads: Sequence[Load], viewer: Viewer, query: Query) -> Ranking
                 if prefix[1] and prefix >= busiest.get(client, prefix):
                     busiest[client] = prefix
     visible = [client for client in sums if viewer.can_see_client(*client)]
-    rows, is_complete = [], len(visible) == len(sums)
+    rows = []
+    is_complete = len(visible) == len(sums)
     for client in _select(visible, sums, query):
         kind, name, api = client
         _, prefix_api, path = busiest.get(client, (0, "", b""))
         if path and not viewer.can_see_prefix(prefix_api, path):
-            path, is_complete = b"", False
+            path = b""
+            is_complete = False
         rows.append(
             {
                 "kind": kind,

@@ -53,7 +53,8 @@ class Reporter:
         if not viewer.v2.user:
             header = credentials.v2.authorization
             self._sources.authorizer.report_if_wrong(credentials.origin, header)
-        now_ms, own_id = time.time_ns() // 1_000_000, self._sources.member_id
+        now_ms = time.time_ns() // 1_000_000
+        own_id = self._sources.member_id
         if query.since_ms:
             query = query.resolve(now_ms)
             if query.since_ms >= query.until_ms:
@@ -101,7 +102,8 @@ class Reporter:
 
     async def _admit_login(self, credentials: Credentials) -> None:
         """Limit a v2 password check like a login, because it costs a hash. Raises: RpcError."""
-        limiter, header = self._sources.limiter, credentials.v2.authorization
+        limiter = self._sources.limiter
+        header = credentials.v2.authorization
         if limiter is None or not header or self._sources.authorizer.peek_user(header) is not None:
             return
         client = credentials.origin.account.client

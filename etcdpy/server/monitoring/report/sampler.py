@@ -51,7 +51,8 @@ def take_sample(sources: MetricSources, usage: Usage, history_count: int) -> Sam
     raft = sources.raft
     progress = raft.progress if raft.role is Role.LEADER else {}
     alarms = sources.kv_machine.store.alarms.find()
-    healer, quota = sources.healer, sources.quota
+    healer = sources.healer
+    quota = sources.quota
     return Sample(
         _read_state(sources),
         # A client can raise an alarm of any kind, including a negative one.
@@ -129,7 +130,8 @@ def _read_trouble(reason: conditions.Reason) -> Trouble:
 
 
 def _read_state(sources: MetricSources) -> State:
-    raft, store = sources.raft, sources.kv_machine.store
+    raft = sources.raft
+    store = sources.kv_machine.store
     return State(
         role=_role_of(raft),
         term=raft.term,

@@ -97,7 +97,9 @@ def describe_situation(
     # A member that is rejected itself sees the same failures on all of its peers.
     if any(sample.trouble.state == State.REJECTED for sample in samples):
         parts = [part._replace(dial_failure=None) for part in parts]
-    states, rows, late = {}, {}, []
+    states = {}
+    rows = {}
+    late = []
     for part in parts:
         member = part.member
         own = [joiners.pop(url) for url in member.peer_urls if url in joiners]

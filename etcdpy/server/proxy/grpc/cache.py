@@ -101,7 +101,8 @@ class RangeCache:
         previous = self._cached.get(entry.cache_key)
         if previous is not None:
             self._drop(previous)
-        entry.response, entry.cached_at_s = response, now_s
+        entry.response = response
+        entry.cached_at_s = now_s
         self._cached[entry.cache_key] = entry
         entry.size_bytes += len(response)
         self._bytes += entry.size_bytes

@@ -104,7 +104,8 @@ class _Response(TaskHolder):
 
     def reserve_window(self) -> int:
         """Claim a whole window if plenty is free, and otherwise enough for a usual response."""
-        pool, size = self._pool, min(STREAM_WINDOW, self._usual_bytes * 5 // 4)
+        pool = self._pool
+        size = min(STREAM_WINDOW, self._usual_bytes * 5 // 4)
         if pool.used_bytes < pool.bytes_max // 8:
             size = STREAM_WINDOW
         is_claimed = size > FIRST_WINDOW and self._window.try_claim(pool, size)

@@ -48,7 +48,8 @@ class LeaderMonitor:
         try:
             while self._calls:
                 if await self._has_leader():
-                    has_seen_leader, self._lost_s = True, None
+                    has_seen_leader = True
+                    self._lost_s = None
                 elif self._lost_s is None and has_seen_leader:
                     self._lost_s = now_s()
                 elif self._lost_s is None or now_s() - self._lost_s >= OUTAGE_MAX_S:
@@ -59,7 +60,8 @@ class LeaderMonitor:
                 await asyncio.sleep(POLL_INTERVAL_S)
                 self._calls = [call for call in self._calls if not call.is_over]
         finally:
-            self._task, self._lost_s = None, None
+            self._task = None
+            self._lost_s = None
 
     async def _has_leader(self) -> bool:
         """Poll a member, and return whether the cluster has a leader.

@@ -80,7 +80,8 @@ class PrefixedWatch:
         self.inner.send(message, is_last=is_last)
 
     async def receive(self) -> bytes | None:
-        keys, message = self._keys, await self.inner.receive()
+        keys = self._keys
+        message = await self.inner.receive()
         if message is None:
             return None
         return keys.translate(rpc_pb2.WatchResponse, message, keys.strip)

@@ -189,7 +189,8 @@ class WatchStream:
         id_ = request.watch_id or self._take_id()
         watcher = Watcher(self._call, self._memory, id_, request)
         if not watcher.since:
-            watcher.since, watcher.sent_revision = revision + 1, revision
+            watcher.since = revision + 1
+            watcher.sent_revision = revision
         self._watchers[id_] = watcher
         watcher.send(self._watches.header_at(revision), CREATED)
         self._watches.join(watcher)

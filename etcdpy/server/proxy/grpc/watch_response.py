@@ -22,7 +22,9 @@ class Event:
     def __init__(self, data: bytes) -> None:
         """Raises: MalformedError."""
         reader = Reader(data, "Event")
-        kind, pair, has_prev_kv = 0, b"", False
+        kind = 0
+        pair = b""
+        has_prev_kv = False
         while reader.next():
             if reader.field == field_numbers.EVENT_TYPE:
                 kind = reader.number("Type")
@@ -32,7 +34,8 @@ class Event:
                 has_prev_kv = True
                 reader.skip()
         self.is_delete = kind == EVENT_DELETE
-        self.key, self.revision = b"", 0
+        self.key = b""
+        self.revision = 0
         about = Reader(pair, "KeyValue")
         while about.next() and about.field <= field_numbers.KEY_VALUE_MOD_REVISION:
             if about.field == field_numbers.KEY_VALUE_KEY:

@@ -59,7 +59,8 @@ class ClientWatch:
     def reject(self, error: NoResponseError | WatchRejectedError) -> None:
         """Send the error response, which comes from either the proxy or a member."""
         self.is_gone = True
-        exchange, framing = self._exchange, self._exchange.framing
+        exchange = self._exchange
+        framing = self._exchange.framing
         if isinstance(error, NoResponseError):
             exchange.respond(error.response)
             return

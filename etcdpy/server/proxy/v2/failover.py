@@ -135,7 +135,8 @@ class Members:
         endpoints = self.available()
         if not endpoints:
             raise NoResponseError(503, NO_ENDPOINTS, ZERO_ENDPOINTS)
-        loop, can_fail_over = asyncio.get_running_loop(), len(endpoints) > 1
+        loop = asyncio.get_running_loop()
+        can_fail_over = len(endpoints) > 1
         for endpoint in endpoints:
             timer = (
                 loop.call_later(HEALTH_CHECK_AFTER_S, self._check, endpoint)

@@ -66,7 +66,8 @@ class Group:
     def arrive(self, watch: ClientWatch) -> None:
         """Add a new client watch."""
         self._stop_timer()
-        accepted, newest = self._accepted, self._newest
+        accepted = self._accepted
+        newest = self._newest
         is_fresh = (
             accepted is not None and self._members.now_s() - accepted.at_s <= AUTH_CACHE_TTL_S
         )
@@ -105,7 +106,8 @@ class Group:
         self._on_end()
         count = self._newest.abort() if self._newest is not None else 0
         waiting = self._arrived + self._authorizing
-        self._arrived, self._authorizing = [], []
+        self._arrived = []
+        self._authorizing = []
         for backfill in self._backfills:
             waiting += backfill.take_waiting()
             count += backfill.history.abort()
@@ -219,7 +221,8 @@ class Group:
         miss the changes in between. Other clients are sent away.
         Raises: NoResponseError, WatchRejectedError.
         """
-        members, responded_s = self._members, self._members.now_s()
+        members = self._members
+        responded_s = self._members.now_s()
         while True:
             try:
                 return await open_watch(members, request)

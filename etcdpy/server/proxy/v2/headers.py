@@ -62,7 +62,8 @@ def outgoing(head: Head, client_host: str) -> UpstreamRequest:
     lines: list[bytes] = []
     prior: list[bytes] = []
     for name, value in head.fields.headers.items():
-        raw_name, raw_value = _bytes(name), _bytes(value)
+        raw_name = _bytes(name)
+        raw_value = _bytes(value)
         lowered = raw_name.lower()
         if lowered == FORWARDED_FOR and client_host:
             prior.append(raw_value)

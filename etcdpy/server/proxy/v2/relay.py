@@ -128,8 +128,10 @@ class Relay:
                 self._connection.close()
 
     async def _forward(self) -> None:
-        exchange, members = self._exchange, self._members
-        body, data = exchange.body, exchange.data
+        exchange = self._exchange
+        members = self._members
+        body = exchange.body
+        data = exchange.data
         if body is not None:
             if await body.wait_buffered() and body.error_text:
                 raise BodyError(body.error_text)
@@ -185,7 +187,8 @@ class Relay:
         self._connection = connection
         self._is_all_sent = False
         body = self._exchange.body
-        size, is_whole = len(data), body is None or body.is_consumed
+        size = len(data)
+        is_whole = body is None or body.is_consumed
         if body is not None and not is_whole:
             size = CHUNKED if body.is_chunked else size + body.buffered_bytes + body.left_bytes
         connection.begin(is_for_head=self._method == "HEAD")
@@ -206,7 +209,8 @@ class Relay:
         """
         while not connection.has_responded:
             await body.wait_readable()
-            is_over, data = body.is_over, body.read_available()
+            is_over = body.is_over
+            data = body.read_available()
             if body.error_text:
                 raise BodyError(body.error_text)
             if data:
@@ -221,7 +225,8 @@ class Relay:
 
     async def _relay_response(self, endpoint: Endpoint, response: ResponseHead) -> None:
         """Relay the response to the client, and return when it is complete."""
-        exchange, connection = self._exchange, self._connection
+        exchange = self._exchange
+        connection = self._connection
         assert connection is not None
         self._has_head = True
         framing = exchange.frame()

@@ -82,7 +82,8 @@ class ResponseParser:
                 raise BadResponseError("the response headers are too long")
             if end < 0:
                 return None
-            block, self._data = self._data[:end], self._data[end:]
+            block = self._data[:end]
+            self._data = self._data[end:]
             line, _, rest = block.partition(b"\n")
             status, is_http10 = _read_status_line(line.removesuffix(b"\r"))
             if status >= 200:
@@ -122,7 +123,8 @@ class ResponseParser:
         if self._remaining_bytes == _UNTIL_CLOSED:
             part, self._data = self._data, b""
             return BodyPart(part, is_last=False)
-        part, self._data = self._data[: self._remaining_bytes], self._data[self._remaining_bytes :]
+        part = self._data[: self._remaining_bytes]
+        self._data = self._data[self._remaining_bytes :]
         self._remaining_bytes -= len(part)
         self.is_done = not self._remaining_bytes
         return BodyPart(part, self.is_done)
@@ -142,7 +144,8 @@ def _read_status_line(line: bytes) -> tuple[int, bool]:
 
 def _body_size(fields: tuple[tuple[bytes, bytes], ...]) -> int:
     """Return the body's length, CHUNKED or _UNTIL_CLOSED. Raises: BadResponseError."""
-    lengths, encodings = set(), []
+    lengths = set()
+    encodings = []
     for name, value in fields:
         lowered = name.lower()
         if lowered == b"content-length":

@@ -148,7 +148,8 @@ class SharedWatch:
         # a notified watcher may rejoin during the loop
         watchers, self._watchers = self._watchers, {}
         staying: dict[Watcher, None] = {}
-        sent_count, events = 0, (event,)
+        sent_count = 0
+        events = (event,)
         for watcher in watchers:
             if watcher.position > event.index or watcher.is_paused:
                 staying[watcher] = None

@@ -105,8 +105,12 @@ class UpstreamConnection(asyncio.Protocol):
         """Prepare the connection for a new request."""
         self._reader = ResponseParser(is_for_head=is_for_head)
         self._head = self._loop.create_future()
-        self._buffered, self._buffered_bytes, self._sink = [], 0, None
-        self._is_keep_alive, self._is_over, self.has_sent = False, None, False
+        self._buffered = []
+        self._buffered_bytes = 0
+        self._sink = None
+        self._is_keep_alive = False
+        self._is_over = None
+        self.has_sent = False
         self.may_skip_events = False
 
     async def send(self, data: bytes) -> None:

@@ -51,7 +51,9 @@ class Accident:
         self.is_write = kind in (Kind.LIMITED, Kind.OVERWRITTEN)
         self.first = self.last = entry.position
         self.first_ms = self.last_ms = entry.time_ms
-        self.lowest, self.highest, self.key_count = min(keys), max(keys), len(keys)
+        self.lowest = min(keys)
+        self.highest = max(keys)
+        self.key_count = len(keys)
         self.directory = directory_of(entry.target or self._common_prefix())
         self.part_name = entry.target or self.directory  # a deleted directory is a part by itself
         #: The run of single deletions in the table's rows that it belongs to.
@@ -91,7 +93,8 @@ class Accident:
         if not is_one_key and (self.api == "v2" or self.first == self.last):
             prefix = prefix[: prefix.rfind(b"/") + 1]
         if self.api == "v2":
-            prefix, typed = prefix.rstrip(b"/"), os.path.normpath(b"/" + typed.lstrip(b"/"))
+            prefix = prefix.rstrip(b"/")
+            typed = os.path.normpath(b"/" + typed.lstrip(b"/"))
         return max(prefix, typed, key=len)
 
     def _common_prefix(self) -> bytes:
@@ -100,7 +103,8 @@ class Accident:
     def extend(self, step: "Accident") -> None:
         """Add a later step."""
         self.last, self.last_ms = step.last, step.last_ms
-        self.lowest, self.highest = min(self.lowest, step.lowest), max(self.highest, step.highest)
+        self.lowest = min(self.lowest, step.lowest)
+        self.highest = max(self.highest, step.highest)
         self.key_count += step.key_count
 
 
@@ -114,7 +118,8 @@ class AccidentFinder:
 
     def add(self, entry: Changes, deletion: Deletion | None) -> None:
         """Take the next entry."""
-        found, marked = dict[Kind, list[bytes]](), set(entry.marked)
+        found = dict[Kind, list[bytes]]()
+        marked = set(entry.marked)
         for touch in entry.touches:
             self._writes[entry.api, touch.key] += touch.overwrites(entry.api)
             kind = Kind.DELETED if touch.key in marked else _kind_of(entry, touch)
@@ -130,7 +135,8 @@ class AccidentFinder:
         for step in self._steps:
             place = family_of(step.directory)
             if self._is_routine(step):
-                place, step.weight = step.directory, step.weight / _ROUTINE_DISCOUNT
+                place = step.directory
+                step.weight = step.weight / _ROUTINE_DISCOUNT
             alone = step.first if step.kind is Kind.REVOKED else step.deletion
             name = step.api, step.kind, step.user, step.weight, step.is_bulk, place, alone
             series.setdefault(step.kubernetes or name, []).append(step)
@@ -208,19 +214,22 @@ def _shape_of(step: Accident) -> Hashable:
 
 def _runs_of(steps: list[Accident]) -> Iterator[list[Accident]]:
     """Divide similar steps at each pause, and where they reach a key again."""
-    run, keys = list[Accident](), set[bytes]()
+    run = list[Accident]()
+    keys = set[bytes]()
     for step in steps:
         is_break = run and (step.first_ms - run[-1].last_ms > RUN_GAP_MS or step.lowest in keys)
         if is_break and not step.kubernetes:
             yield run
-            run, keys = [], set()
+            run = []
+            keys = set()
         run.append(step)
         keys.add(step.lowest)
     yield run
 
 
 def _with_parts(run: list[Accident]) -> Accident:
-    whole, parts = copy(run[0]), {run[0].part_name: run[0]}
+    whole = copy(run[0])
+    parts = {run[0].part_name: run[0]}
     for step in run[1:]:
         whole.extend(step)
         if parts.setdefault(step.part_name, step) is not step:

@@ -55,7 +55,8 @@ def unusable(part: str) -> ValueError:
 
 def parse_calendar_text(text: str, now: datetime) -> tuple[datetime, int, tzinfo | None]:
     """Return the whole second, its nanoseconds, and any zone that is named. Raises: ValueError."""
-    words, weekdays = _DAY_WORD.findall(text), _WEEKDAY.findall(text)
+    words = _DAY_WORD.findall(text)
+    weekdays = _WEEKDAY.findall(text)
     if len(words + weekdays) > 1:
         raise ValueError(f'"{(words + weekdays)[1]}" names a second day; {FORMS}')
     text = _WEEKDAY.sub(" ", _DAY_WORD.sub(" ", text)).replace(" @ ", " ")  # Kibana's separator
@@ -128,7 +129,8 @@ def _read_clock(match: re.Match[str]) -> tuple[time, int]:
     """Return a time of day in whole seconds, and its nanoseconds. Raises: ValueError."""
     fields = re.findall("..", match["compact"] or "") or match.group("hour", "minute", "second")
     hour, minute, second = (int(field or 0) for field in fields)
-    half, decimals = (match["half"] or "").lower(), match["decimals"] or ""
+    half = (match["half"] or "").lower()
+    decimals = match["decimals"] or ""
     is_valid = hour < 24 and minute < 60 and second < 60 and not (half == "a" and hour > 12)
     if not is_valid or (decimals and not fields[2]):
         raise unusable(match[0])

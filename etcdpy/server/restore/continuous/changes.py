@@ -117,7 +117,8 @@ class ChangeCollector:
         self._report = report
         self._puts: list[Change] = []
         self._deletions: list[Change] = []  # the first ones
-        self._deleted, self._marked = list[bytes](), list[bytes]()
+        self._deleted = list[bytes]()
+        self._marked = list[bytes]()
         self._marks = state.replayer.marks
         self._events: list[events.Event] = []
         self._had_path = state.tree.find_node(path) is not None
@@ -130,7 +131,8 @@ class ChangeCollector:
         key = key_of(version)
         if self._interval is None or key not in self._interval:
             return
-        pair, user = decode_kv(version), command.user
+        pair = decode_kv(version)
+        user = command.user
         before = None if pair.version == 1 else self._previous(key)
         after = Version(hash(pair.value), pair.lease) if pair.version else None
         if before or after:
@@ -144,9 +146,12 @@ class ChangeCollector:
             return
         self._deleted.append(key)
         if len(self._deleted) <= LISTED_DELETIONS_MAX:
-            action, lease, request = "delete", 0, command.decoded
+            action = "delete"
+            lease = 0
+            request = command.decoded
             if isinstance(request, LeaseRevoke):  # only the leader's revocation has a term
-                action, lease = "expire" if request.term else "revoke", request.id
+                action = "expire" if request.term else "revoke"
+                lease = request.id
             self._deletions.append(Change("v3", action, key, lease=lease, user=user))
 
     def _previous(self, key: bytes) -> Version | None:
@@ -174,19 +179,25 @@ class ChangeCollector:
                     self.on_missed(api, key)
             return
         time_ms = next(time_ms for time_ms, mark in segment.marks if mark >= index)
-        first, keys, run = changes[0], self._deleted or self._marked, None
+        first = changes[0]
+        keys = self._deleted or self._marked
+        run = None
         if keys and first.action in ("put", "delete") and not target:
             run = first.api, family_of(min(keys)), first.user
-        effects, self._deleted, self._marked = (self._deleted, self._marked), [], []
+        effects = (self._deleted, self._marked)
+        self._deleted = []
+        self._marked = []
         moment = time_ms, index, self._state.store.revision
         self._report(Changes(*moment, changes, *effects, run, touches, manner, target))
 
     def _take_v3(self) -> list[Change]:
-        changes, keys = self._deletions, self._deleted
+        changes = self._deletions
+        keys = self._deleted
         if len(keys) > LISTED_DELETIONS_MAX:
             changes = [changes[0]._replace(key=min(keys), last_key=max(keys), key_count=len(keys))]
         changes += self._puts
-        self._puts, self._deletions = [], []
+        self._puts = []
+        self._deletions = []
         return changes
 
     def _take_v2(self) -> list[Change]:
@@ -237,7 +248,8 @@ def _keys_to_delete(entry: Entry) -> Iterator[tuple[str, bytes]]:
     """Yield the single keys that an entry asks to delete."""
     if entry.kind == EntryKind.CONF_CHANGE or len(entry.data) <= HEADER_BYTES:
         return
-    machine, data = entry.data[HEADER_BYTES - 1], entry.data[HEADER_BYTES:]
+    machine = entry.data[HEADER_BYTES - 1]
+    data = entry.data[HEADER_BYTES:]
     if machine == keys_machine.NUMBER and data[0] in (v3.DELETE_RANGE, v3.TXN):
         request = v3.decode(data).request
         for one in request.success if isinstance(request, TxnRequest) else [request]:

@@ -113,7 +113,8 @@ class CheckpointLoader:
 
     def _shorten(self, file: StoredFile) -> None:
         """Drop what an earlier checkpoint had beyond the end of a file."""
-        files, placed = self._versions.files, self._placed[file.name]
+        files = self._versions.files
+        placed = self._placed[file.name]
         with opened(files, join(self._versions.path, file.name), "truncate") as handle:
             if files.size(handle) > file.size_bytes:
                 files.truncate(handle, file.size_bytes)
@@ -127,8 +128,10 @@ class CheckpointLoader:
             self._versions.files.unlink(path)
 
     def _download(self, wanted: Sequence[StoredFile]) -> None:
-        files, folder = self._versions.files, self._versions.path
-        pieces, size_bytes = [], 0
+        files = self._versions.files
+        folder = self._versions.path
+        pieces = []
+        size_bytes = 0
         for file in wanted:
             placed = self._placed.get(file.name, {})
             for position, digest in enumerate(file.chunks):
@@ -162,7 +165,8 @@ class CheckpointLoader:
 
     def _write(self, piece: _Piece, content: bytes) -> int:
         """Store a chunk durably, and return its size. The chunks of a file come in order."""
-        files, path = self._versions.files, join(self._versions.path, piece.name)
+        files = self._versions.files
+        path = join(self._versions.path, piece.name)
         offset = piece.position * CHUNK_BYTES
         with fatal_on_os_error("write to", path):
             handle = files.open(path) if piece.name in self._placed else files.create(path)
@@ -186,7 +190,8 @@ class CheckpointLoader:
         return Replayer(store, tree, level, self._write_versions)
 
     def _read(self, checkpoint: Checkpoint) -> State:
-        versions, restorers = self._versions, self._restorers(checkpoint)
+        versions = self._versions
+        restorers = self._restorers(checkpoint)
         path = join(versions.path, CHECKPOINT_NAME)
         with SnapshotReader(versions.files, path, checkpoint.store_id) as reader:
             if reader.level > LATEST:

@@ -129,7 +129,8 @@ def _begin_ms(catalog: Catalog) -> int:
 
 def _end_of(url: str, catalog: Catalog, catalogs: list[Catalog]) -> Point:
     """Return the last point that a timeline has shipped. Raises: ConfigError if it is cut off."""
-    ranges, gaps = catalog.ranges(), gaps_of(catalog)
+    ranges = catalog.ranges()
+    gaps = gaps_of(catalog)
     if not ranges:
         problem = f"{url}/{catalog.timeline} has no checkpoint, so it cannot be restored"
         if usable := [other for other in catalogs if other.checkpoints]:

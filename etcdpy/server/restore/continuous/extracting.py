@@ -155,7 +155,8 @@ def open_v2(source: Source, path: str) -> Iterator[Found[V2Node]]:
     if source.revision:
         raise ConfigError("a snapshot file has only one state of the v2 keys; leave out --rev")
     with _open_snapshot(source) as file, _reading(source):
-        saved, revision = read_v2(file), _choose_revision(file, source)
+        saved = read_v2(file)
+        revision = _choose_revision(file, source)
     if saved is None:
         raise ConfigError(f"{source.location} has no v2 keys; etcd does not save them in snapshots")
     if saved.is_omitted:
@@ -198,7 +199,8 @@ def _nodes_to_restore(
 def _nodes_of(tree: Tree, path: str) -> Iterator[V2Node]:
     internal = v2_path_of(path)
     names = internal.split(b"/")[2:]
-    top, top_depth = tree.find_node(internal), len(names)
+    top = tree.find_node(internal)
+    top_depth = len(names)
     if top is None:
         return
     for depth, name, node in chain([(0, b"", top)] if names else [], walk(top, sorted)):
@@ -271,9 +273,11 @@ def _find_targets(  # noqa: PLR0917 - `_open_state` binds all but two
     """Replay the accident, and then the later writes, which the restore must respect."""
     assert source.span is not None
     api, axis = ("v2", Axis.INDEX) if scope.has_v2 else ("v3", Axis.REVISION)
-    undo, problems = Undo(api, *source.span, is_deletion=bool(source.deleted)), list[str]()
+    undo = Undo(api, *source.span, is_deletion=bool(source.deleted))
+    problems = list[str]()
     collector = ChangeCollector(state, scope, v2_path_of(path), undo.add)
-    collector.save, collector.on_missed = spool.save if spool else None, undo.add_missed
+    collector.save = spool.save if spool else None
+    collector.on_missed = undo.add_missed
     end = Point(axis, source.span[1])
     with _in_etcdctl_terms():
         if not replay(archive, state, route.span, end, problems.append):
@@ -360,7 +364,8 @@ def _find_places(
     file: BoltFile, interval: KeyInterval, revision: int
 ) -> tuple[list[bytes], dict[bytes, int]]:
     """Return where the file has the version of each key at a revision, in key order; and marks."""
-    places, marks = dict[bytes, bytes](), dict[bytes, int]()
+    places = dict[bytes, bytes]()
+    marks = dict[bytes, int]()
     progress = Progress("reading the snapshot", unit="versions")
     for place, version in snapshot_file_v3.versions_in(file):
         if snapshot_file_v3.revision_of(place) > revision:

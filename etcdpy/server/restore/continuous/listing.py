@@ -127,10 +127,13 @@ def _merge(segments: Iterable[SegmentInfo]) -> list[SegmentInfo]:
         if members and (is_setback or is_full or is_alone or info.first > last + 1):
             runs.append(_run_of(members))
             progress.advance(len(members))
-            members, last, time_ms = [], 0, 0
+            members = []
+            last = 0
+            time_ms = 0
         is_alone = is_setback  # a run of its own keeps its time for `find_setbacks`
         members.append(info)
-        last, time_ms = max(last, info.last), max(time_ms, info.time_ms)
+        last = max(last, info.last)
+        time_ms = max(time_ms, info.time_ms)
     return [*runs, _run_of(members)] if members else runs
 
 

@@ -98,7 +98,8 @@ class Needs:
 
     def must_keep(self, key: bytes, lease: int, live: KeyIndex) -> bool:
         """Return whether `live` must hold a key that exists. If so, the caller must keep it."""
-        cell, (byte, bit) = bisect_right(self._bounds, key), divmod(crc32(key) & _HASH_MASK, 8)
+        cell = bisect_right(self._bounds, key)
+        (byte, bit) = divmod(crc32(key) & _HASH_MASK, 8)
         if self._is_whole[cell] or self._marks[byte] >> bit & 1 or lease in self._leases:
             return True
         witness = self._witnesses.get(cell)
@@ -110,7 +111,8 @@ class Needs:
 
 def scan_needs(archive: Archive, route: Route, start: int, wanted: KeyInterval | None) -> Needs:
     """Scan the entries that a replay from the log index `start` may apply. Raises: BackupError."""
-    needs, point = Needs(wanted, start), route.point
+    needs = Needs(wanted, start)
+    point = route.point
     newest = route.checkpoints[0].log_index  # a replay always goes at least this far
     progress = Progress("scanning the log", unit="entries")
     with closing(download_segments(archive, route.timeline, route.span, start, point)) as downloads:

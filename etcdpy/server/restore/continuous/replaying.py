@@ -56,7 +56,8 @@ def replay(
                 raise ReplayError(f"{archive.target.url}/{info.name}: {error}") from None
             if state.moment.log_index > index:
                 count = state.moment.log_index + 1 - info.first
-                applied_name, applied = info.name, list(segment.entries[:count])
+                applied_name = info.name
+                applied = list(segment.entries[:count])
             progress.advance(state.moment.log_index - start - progress.done)
     if point.axis is not Axis.TIME:
         return _has_reached(state, point)
@@ -103,7 +104,9 @@ def _has_reached(state: State, point: Point) -> bool:
 
 def _apply(state: State, segment: Segment, point: Point) -> None:
     """Apply the entries of a segment that are new and not beyond `point`. Raises: ContentError."""
-    store, apply_entry, entries = state.store, state.replayer.apply_entry, segment.entries
+    store = state.store
+    apply_entry = state.replayer.apply_entry
+    entries = segment.entries
     index, first, last = state.moment.log_index, entries[0].index, entries[-1].index
     limit = limit_of(segment, point)
     if limit <= index:

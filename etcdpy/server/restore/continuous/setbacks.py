@@ -41,7 +41,8 @@ def _find_index(archive: Archive, catalog: Catalog, time_ms: int) -> int | None:
             with suppress(*OBJECT_ERRORS):  # the replay reports it, if it is needed
                 for mark in archive.get_segment(info).marks:
                     best = _nearer(best, mark) if mark[0] <= time_ms else best
-        previous_ms, last = info.time_ms, info.last
+        previous_ms = info.time_ms
+        last = info.last
     for span in catalog.ranges():
         # The end of a range says nothing about later times.
         end = span.last_index + (best[0] == time_ms)

@@ -172,7 +172,8 @@ class _SparseRestorer:
         for row in self._rows:
             if row[0] in (rows.LEASES, rows.USERS, rows.ALARMS):
                 builder.state.feed(row)
-        replaced, live_count = self._find_replaced(manifest, totals.first_serial), 0
+        replaced = self._find_replaced(manifest, totals.first_serial)
+        live_count = 0
         progress = Progress("reading the checkpoint", totals.live_keys, "keys")
         for batch in read_batches(self._versions, manifest):
             for serial, version in zip(batch.serials, batch.versions, strict=True):

@@ -107,7 +107,8 @@ class _SpoolingArchive(Archive):
             data = self.target.get(info.name) if is_new else data
             segment = objects.decode_segment(self._unseal(info.name, data), info)
         with self.lock, suppress(OSError):  # without room, it is fetched again
-            file, end = self.file, self._size_bytes
+            file = self.file
+            end = self._size_bytes
             if is_new and file is not None and os.pwrite(file.fileno(), data, end) == len(data):
                 self._offsets[hash(info.name)], self._size_bytes = end, end + len(data)
         return segment

@@ -42,7 +42,8 @@ def last_of(span: Range) -> Moment:
 
 def gaps_of(catalog: Catalog) -> list[Gap]:
     """Return the gaps after a timeline's first restorable moment, oldest first."""
-    gaps, ranges = [], catalog.ranges()
+    gaps = []
+    ranges = catalog.ranges()
     for at, span in enumerate(ranges):
         later = [info for info in catalog.segments if info.first > span.last_index]
         is_open = at + 1 == len(ranges)

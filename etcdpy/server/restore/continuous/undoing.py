@@ -57,7 +57,9 @@ class Target:
 
     def __init__(self, entry: Changes, touch: Touch, doubt: Doubt | None) -> None:
         assert touch.before is not None
-        self.before, self.left, self.now = touch.before, touch.after, touch.after
+        self.before = touch.before
+        self.left = touch.after
+        self.now = touch.after
         self.position, self.is_bulk = entry.position, entry.manner is Manner.BULK
         self.doubt = doubt
         self.is_ended = self.is_marked = self.was_restored = False
@@ -82,7 +84,8 @@ class Undo:
     def __init__(self, api: str, first: int, last: int, *, is_deletion: bool) -> None:
         self.targets: dict[bytes, Target] = {}
         self._api = api
-        self._first, self._last = first, last
+        self._first = first
+        self._last = last
         self._is_deletion = is_deletion
         self._created: set[bytes] = set()  # since the range began, and still there
         self._namespaces: set[bytes] = set()  # those that the range has marked
@@ -95,11 +98,13 @@ class Undo:
 
     def add(self, entry: Changes) -> None:
         """Take the next entry."""
-        marked, is_in_range = set(entry.marked), entry.position <= self._last
+        marked = set(entry.marked)
+        is_in_range = entry.position <= self._last
         self._is_past_range = entry.position >= self._last
         expired = set[bytes]()  # the v2 directories that a wrong TTL has now removed
         for touch in entry.touches:
-            key, target = touch.key, self.targets.get(touch.key)
+            key = touch.key
+            target = self.targets.get(touch.key)
             is_selected = is_in_range and touch.before and self._selects(entry, touch, marked)
             if is_selected:
                 self._last_family = b"" if entry.manner is Manner.BULK else family_of(key)
@@ -132,7 +137,8 @@ class Undo:
             if 2 * len(repeated) <= len(self.targets):  # otherwise the accident itself ran twice
                 for key in repeated:
                     self.targets[key].is_ended = True
-        namespaces, family = self._namespaces, self._first_family
+        namespaces = self._namespaces
+        family = self._first_family
         if not namespaces and family == self._last_family and family.startswith(KUBERNETES_ROOT):
             namespaces = {family}
         for key, target in self.targets.items():
@@ -174,7 +180,8 @@ class Undo:
 
     def _follow(self, entry: Changes, touch: Touch, target: Target) -> bool:
         """Take a later change of a target, and return whether the accident's limit caused it."""
-        was_as_left, target.now = target.now == target.left, touch.after
+        was_as_left = target.now == target.left
+        target.now = touch.after
         target.was_restored |= touch.after is not None and touch.after[:2] == target.before[:2]
         if target.is_marked:  # until it is gone, Kubernetes is still deleting it
             target.is_marked = touch.after is not None

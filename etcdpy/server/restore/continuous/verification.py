@@ -63,7 +63,10 @@ def verify_backup(url: str, key: Key | None, report: Callable[[str], None]) -> B
     """
     target = open_target(url)
     catalogs = read_catalogs(Archive(target, key))
-    problems, warnings, object_count, size_bytes = list[str](), list[str](), 0, 0
+    problems = list[str]()
+    warnings = list[str]()
+    object_count = 0
+    size_bytes = 0
     if doubt := find_doubt(url):
         warnings.append(doubt)
     newest = max(catalogs, key=lambda catalog: (catalog.last_time_ms, catalog.timeline))
@@ -254,7 +257,8 @@ class _TimelineCheck:
 
     def _list_objects(self) -> Iterator[_Object]:
         """Yield the segments and chunks, and count them together with the checkpoints."""
-        reader, timeline = self._reader, self._catalog.timeline
+        reader = self._reader
+        timeline = self._catalog.timeline
         for listed in reader.target.list_objects(f"{timeline}/{objects.CHECKPOINTS}"):
             self._count(listed.size_bytes)
         for info in list_segments(reader, timeline):
@@ -272,7 +276,8 @@ class _TimelineCheck:
 
     def _check_terms(self) -> None:
         """Check that terms never decrease, so that overlapping segments have the same entries."""
-        firsts, lasts = self._reader.term_firsts, self._reader.term_lasts
+        firsts = self._reader.term_firsts
+        lasts = self._reader.term_lasts
         for older, newer in pairwise(sorted(firsts)):
             (last, older_name), (first, newer_name) = lasts[older], firsts[newer]
             if last >= first:
@@ -284,7 +289,8 @@ class _TimelineCheck:
 
 def _summary_of(state: State) -> dict[str, object]:
     """Return what two members have in common at the same log index, without reading the disk."""
-    store, keys = state.store, hashlib.sha256()
+    store = state.store
+    keys = hashlib.sha256()
     for part in store.live.parts():
         # A stub's serial number may differ between members.
         keys.update(b"".join(one if is_loaded(one) else metadata_of(one) for one in part))

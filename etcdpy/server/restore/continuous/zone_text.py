@@ -45,14 +45,17 @@ class NamedZone(NamedTuple):
 
 def split_zone(text: str) -> tuple[str, NamedZone]:
     """Return a text without the words that name its zone, and that zone. Raises: ValueError."""
-    text, region = _BROWSER_NAME.sub(r"\1", text), None
+    text = _BROWSER_NAME.sub(r"\1", text)
+    region = None
     if found := _ZONE_ID.search(text):
         try:
             region = ZoneInfo(found[0])
         except (KeyError, ValueError, OSError):
             raise ValueError(f"the time zone {found[0]} is unknown") from None
         text = text.replace(found[0], " ")
-    rest, names, offsets = list[str](), list[str](), list[tzinfo]()
+    rest = list[str]()
+    names = list[str]()
+    offsets = list[tzinfo]()
     for word in text.split():
         match = _WORD.fullmatch(word)
         if match is None or _MONTH.fullmatch(match[1] or ""):
@@ -82,7 +85,8 @@ def _can_mean(abbreviation: str, moment: datetime) -> bool:
     """Return whether clocks anywhere had this abbreviation and the moment's offset."""
     if abbreviation in _UTC_NAMES:
         return not moment.utcoffset()
-    wanted, local = (abbreviation, moment.utcoffset()), moment.astimezone()
+    wanted = (abbreviation, moment.utcoffset())
+    local = moment.astimezone()
     if (local.tzname(), local.utcoffset()) == wanted:
         return True
     regions = available_timezones()

@@ -7,7 +7,9 @@ from typing import Annotated
 
 from etcdpy.server.settings.definitions import PROXY, Section, choice, setting
 
-OFF, READONLY, ON = "off", "readonly", "on"
+OFF = "off"
+READONLY = "readonly"
+ON = "on"
 
 
 class ProxySettings(Section, title=PROXY):

@@ -161,7 +161,8 @@ class SecuritySettings(Section, title=SECURITY):
 
     def check_tls_versions(self) -> None:
         """Reject unknown or inconsistent TLS versions. Raises: ConfigError with etcd's message."""
-        lowest, highest = self.tls_min_version, self.tls_max_version
+        lowest = self.tls_min_version
+        highest = self.tls_max_version
         check_tls_version(lowest)
         check_tls_version(highest)
         check_tls_range(lowest, highest, self.cipher_suites)

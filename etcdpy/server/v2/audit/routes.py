@@ -128,7 +128,8 @@ class RouteAudit:
         """Return all fields before the result."""
         is_root = is_done and path.startswith((b"/v2/", b"/config/"))
         user = fields.optional_text(b"user", self._identities.find_user(exchange, is_root))
-        start, method = fields.client(exchange.connection.origin) + user, exchange.head.method
+        start = fields.client(exchange.connection.origin) + user
+        method = exchange.head.method
         if plans.is_for_keys(path) and method in METHODS:
             name, action = METHODS[method]
             key = fields.one_key(action, plans.key_of(path) or b"/")

@@ -188,7 +188,8 @@ class Authorizer:
         elif caller.authorization:
             raise EtcdError(UNAUTHORIZED, INSUFFICIENT_CREDENTIALS)
         else:  # etcd ignores the recursive flag for guests
-            roles, is_recursive = (GUEST,), False
+            roles = (GUEST,)
+            is_recursive = False
         for role in roles:
             permissions = self.store.find_permissions(role)
             if permissions is not None and permissions.allow(
@@ -228,7 +229,8 @@ class Authorizer:
         The caller needs the root role of any API that has authentication enabled. No quorum is
         needed.
         """
-        v3, has_v2_auth = self.v3_root, self.store.peek_enabled()
+        v3 = self.v3_root
+        has_v2_auth = self.store.peek_enabled()
         try:
             if v3 is not None and v3.is_enabled():
                 if await _is_v3_root(v3, caller):

@@ -154,8 +154,10 @@ def _election(message: bytes, _users: Users) -> bytes:
     return _candidate(parse(election_pb2.LeaderRequest, message).name)
 
 
-_read, _proposed = partial(Operation, Kind.READ), partial(Operation, Kind.PROPOSED)
-_direct, _session = partial(Operation, Kind.DIRECT), partial(Operation, Kind.SESSION)
+_read = partial(Operation, Kind.READ)
+_proposed = partial(Operation, Kind.PROPOSED)
+_direct = partial(Operation, Kind.DIRECT)
+_session = partial(Operation, Kind.SESSION)
 
 #: By the last part of the method's path.
 OPERATIONS: Final[dict[str, Operation]] = {

@@ -102,7 +102,8 @@ class PasswordChange(Change):
         if password:
             # A plain password takes precedence over a hash in the same request.
             parsed.ClearField("hashedPassword")
-        request, context = self._make(parsed), self._context
+        request = self._make(parsed)
+        context = self._context
         _check_available(context, call)
         if request.has_no_password or (request.action == Action.SET_PASSWORD and not password):
             context.propose(call, Command(USERS, request))
@@ -201,7 +202,8 @@ class Query(Unary):
 
     def handle_request(self, call: Call, message: bytes) -> None:
         """Parse the request and respond after a read index."""
-        parsed, context = parse(getattr(rpc_pb2, self._kind), message), self._context
+        parsed = parse(getattr(rpc_pb2, self._kind), message)
+        context = self._context
         _check_available(context, call)
         context.after_read_index(call, partial(self._respond, call, parsed))
 

@@ -50,7 +50,8 @@ class Candidate:
     def __init__(
         self, caller: InternalClient, name: bytes, key: bytes, queued: rpc_pb2.TxnResponse
     ) -> None:
-        own, oldest = queued.responses[0], queued.responses[1].response_range.kvs
+        own = queued.responses[0]
+        oldest = queued.responses[1].response_range.kvs
         self.key = key
         self.header = self.queued_header = queued.header
         #: The key as this call found it, or None if this call has created it.
@@ -81,14 +82,16 @@ class Candidate:
         """
         if not self._must_wait:
             return
-        greater, compare = rpc_pb2.Compare.GREATER, rpc_pb2.Compare
+        greater = rpc_pb2.Compare.GREATER
+        compare = rpc_pb2.Compare
         is_oldest = compare(result=greater, target=compare.CREATE, key=self._name + BEGIN)
         is_oldest.range_end, is_oldest.create_revision = self._name + END, self.revision - 1
         keep = rpc_pb2.TxnRequest(compare=[is_oldest], failure=[deletion_of(self.key)])
         if self.adopted is None:
             keep.compare.add(result=greater, target=compare.VERSION, key=self.key, version=1)
         first = rpc_pb2.RequestOp(request_txn=keep)
-        own_write.key, own_write.result = self.key, greater
+        own_write.key = self.key
+        own_write.result = greater
         later = rpc_pb2.RequestOp(request_txn=rpc_pb2.TxnRequest(compare=[own_write]))
         later.request_txn.failure.append(first)
         self._caller.clean_up = CleanUp(
@@ -135,7 +138,8 @@ async def acquire(
     """
     candidate = await queue_up(caller, name, lease, value)
     while True:
-        adopted, is_queued = candidate.adopted, True
+        adopted = candidate.adopted
+        is_queued = True
         if adopted is not None and value is not None and value != adopted.value:
             put = rpc_pb2.PutRequest(key=candidate.key, value=value, lease=lease)
             is_queued = await candidate.write(put)

@@ -53,7 +53,8 @@ async def _campaign(releases: Releases, caller: InternalClient, call: Call, mess
     lease = await caller.ensure_lease(request.lease)
     candidate = await acquire(caller, request.name, lease, request.value, _EXPIRED)
     releases.observe(candidate.header)
-    key, header = candidate.key, candidate.queued_header
+    key = candidate.key
+    header = candidate.queued_header
     leader = election_pb2.LeaderKey(name=request.name, key=key, rev=candidate.revision, lease=lease)
     call.reply(election_pb2.CampaignResponse(header=header, leader=leader).SerializeToString())
 
@@ -61,7 +62,8 @@ async def _campaign(releases: Releases, caller: InternalClient, call: Call, mess
 async def _proclaim(releases: Releases, caller: InternalClient, call: Call, message: bytes) -> None:
     """Change the leader's value."""
     request = _with_leader(parse(election_pb2.ProclaimRequest, message))
-    key, lease = request.leader.key, await caller.ensure_lease(request.leader.lease)
+    key = request.leader.key
+    lease = await caller.ensure_lease(request.leader.lease)
     put = rpc_pb2.RequestOp(
         request_put=rpc_pb2.PutRequest(key=key, value=request.value, lease=lease)
     )
@@ -93,7 +95,8 @@ async def _observe(caller: InternalClient, call: Call, message: bytes) -> None:
     while True:
         found = await caller.read(oldest_of(name))
         if found.kvs:
-            header, leader = found.header, found.kvs[0]
+            header = found.header
+            leader = found.kvs[0]
         else:
             header, leader = await _wait_for_first(caller, name, found.header.revision + 1)
         await send(call, _leader_response(header, leader))

@@ -112,7 +112,8 @@ class Recipe(AsyncMethod):
 
     async def _clean_up(self, call: Call, clean_up: CleanUp) -> None:
         """Repeat a clean-up until it is applied, because the client may keep its lease alive."""
-        message, fields = clean_up.first.SerializeToString(), _credentials_of(call)
+        message = clean_up.first.SerializeToString()
+        fields = _credentials_of(call)
         while True:
             with closing(_connect(self._port, call)) as client:
                 response = await client.call(

@@ -35,7 +35,8 @@ class Releases:
 
         Raises: RpcError.
         """
-        get, revision = rpc_pb2.RangeRequest(key=key), self._revision
+        get = rpc_pb2.RangeRequest(key=key)
+        revision = self._revision
         if not self._is_proxy:
             # Serializable, so that the deletion is proposed even if the client leaves in a stall.
             found = await caller.read(rpc_pb2.RangeRequest(key=key, serializable=True))
@@ -57,7 +58,8 @@ class Releases:
             kvs = () if response.succeeded else response.responses[0].response_range.kvs
             if not kvs or created not in (None, kvs[0].create_revision):
                 return response.header
-            created, revision = kvs[0].create_revision, response.header.revision
+            created = kvs[0].create_revision
+            revision = response.header.revision
             attempt_count += 1
 
 

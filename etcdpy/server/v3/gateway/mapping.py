@@ -192,7 +192,8 @@ def _parse_integer(text: bytes) -> int | None:
     if found is None:
         return None
     sign, whole, fraction, exponent_sign, exponent_digits = found.groups(b"")
-    whole, fraction = whole.lstrip(b"0"), fraction.rstrip(b"0")
+    whole = whole.lstrip(b"0")
+    fraction = fraction.rstrip(b"0")
     if not whole and not fraction:
         return 0
     exponent_digits = exponent_digits.lstrip(b"0") or b"0"
@@ -227,7 +228,9 @@ def _fields_of(kind: Descriptor) -> Mapping[str, _Field]:
     """Return the fields of a message by both of their names, `range_end` and `rangeEnd`."""
     fields = {}
     for field in kind.fields:
-        message, enum, oneof = field.message_type, field.enum_type, field.containing_oneof
+        message = field.message_type
+        enum = field.enum_type
+        oneof = field.containing_oneof
         type_name, read = _SCALARS[field.type] if message is None else ("message", None)
         fields[field.name] = fields[field.json_name] = _Field(
             field.name,

@@ -198,7 +198,8 @@ class _JsonObjectWriter:
             return
         before = self._closing + b"," if self._name else b""
         self._parts.append(b'%b"%b":%b' % (before, name.encode(), b"[" if is_list else b""))
-        self._name, self._closing = name, b"]" if is_list else b""
+        self._name = name
+        self._closing = b"]" if is_list else b""
 
     def close(self) -> None:
         """End the object."""

@@ -128,9 +128,12 @@ class Splitter:
     def feed(self, data: bytes) -> bytes:
         """Add a chunk and return the values that it completes."""
         self._text += data
-        whole, scanned_to, size = 0, self._at, len(self._text)
+        whole = 0
+        scanned_to = self._at
+        size = len(self._text)
         for mark in _MARKS.finditer(self._text, self._at):
-            sign, scanned_to = mark[0], mark.end()
+            sign = mark[0]
+            scanned_to = mark.end()
             if sign == b'"':
                 self._is_quoted = not self._is_quoted
             elif not self._is_quoted and len(sign) == 1:
@@ -139,7 +142,8 @@ class Splitter:
                     whole = mark.end()
         # A trailing backslash is scanned again, together with the character that follows it.
         ends_in_escape = scanned_to < size and self._text.endswith(b"\\")
-        found, self._text = self._text[:whole], self._text[whole:]
+        found = self._text[:whole]
+        self._text = self._text[whole:]
         self._at = size - whole - ends_in_escape
         return found
 
@@ -237,7 +241,8 @@ class HttpClient(HttpOutput):
 
     async def receive(self) -> bytes | None:
         """Return the next complete values. At the end of the body, return any leftover text."""
-        body, splitter = self._body, self._splitter
+        body = self._body
+        splitter = self._splitter
         while not body.is_consumed:
             await body.wait_readable()
             text = splitter.feed(body.read_available())
@@ -247,7 +252,8 @@ class HttpClient(HttpOutput):
                 return text
         if body.error_text:
             raise BodyError(body.error_text)
-        text, self._splitter = splitter.rest(), Splitter()
+        text = splitter.rest()
+        self._splitter = Splitter()
         return text if text.strip() else None
 
     async def prepare(self, size: int) -> None:
@@ -269,7 +275,8 @@ class HttpClient(HttpOutput):
         chunk = self._chunk
         if chunk is not None:
             line = b"".join([*chunk.parts, line])
-            chunk.parts, chunk.is_sent = [], True
+            chunk.parts = []
+            chunk.is_sent = True
             chunk.grant.claim(len(line))
         super().send_part(line)
 

@@ -50,7 +50,8 @@ def accept(
     exchange: Exchange, stream: LocalStream, text_bytes_max: int, request: "UnaryRequest | None"
 ) -> "WebSocketClient | None":
     """Complete the handshake and take over the connection; return None if it is rejected."""
-    headers, socket = exchange.head.fields.headers, exchange.connection.find_transport()
+    headers = exchange.head.fields.headers
+    socket = exchange.connection.find_transport()
     if headers.get("Origin") and not exchange.cors:
         exchange.respond(_BAD_ORIGIN)
         return None
@@ -205,7 +206,8 @@ class WebSocketClient(asyncio.Protocol):
     def data_received(self, data: bytes) -> None:
         """Process incoming frames. The library handles pings and protocol violations."""
         self._protocol.receive_data(data)
-        parts, control_bytes = [], 0
+        parts = []
+        control_bytes = 0
         for frame in self._protocol.events_received():
             if frame.opcode.name in ("TEXT", "BINARY", "CONT"):
                 parts.append(frame.data)
@@ -216,7 +218,8 @@ class WebSocketClient(asyncio.Protocol):
         self._text += self._splitter.feed(b"".join(parts))
         self._flush()
         self._has_input.set()
-        request, is_held = self._request, False
+        request = self._request
+        is_held = False
         if request is not None and request.is_incomplete and not self._is_closed:
             request.is_incomplete = not self._text
             request.add(data, control_bytes, self._text_bytes_max)

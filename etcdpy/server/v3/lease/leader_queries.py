@@ -137,7 +137,8 @@ class LeaderQueries:
         self, renewals: list[tuple[int, ResultReceiver]], arrived_s: float, is_confirmed: bool
     ) -> None:
         """Complete the renewals that need no further wait, and turn the rest into queries."""
-        is_leader, now_s = is_confirmed and self._lessor.sync_term(), self._loop.time()
+        is_leader = is_confirmed and self._lessor.sync_term()
+        now_s = self._loop.time()
         unapplied = self._unapplied.find() if is_leader else ()
         for lease_id, waiter in renewals:
             left = self._lessor.maybe_extend(lease_id, now_s) if is_leader else None
@@ -197,7 +198,8 @@ class LeaderQueries:
         term, leader_id = self._backend.raft.newest_leader
         if not leader_id:
             return
-        query.resend_s, query.term = self._loop.time() + QUERY_TIMEOUT_S, term
+        query.resend_s = self._loop.time() + QUERY_TIMEOUT_S
+        query.term = term
         if leader_id == self._backend.member_id:
             if (reply := self._accept(leader_id, number)) is not None:
                 self._serve(query.kind, query.lease_id, reply)
@@ -270,7 +272,8 @@ class LeaderQueries:
 
     def _poll(self) -> None:
         """Retry lost queries, and fail those that are past their deadline."""
-        now_s, term = self._loop.time(), self._backend.raft.newest_leader[0]
+        now_s = self._loop.time()
+        term = self._backend.raft.newest_leader[0]
         for number, query in list(self._queries.items()):
             if query.waiter.done():
                 self._end(number)

@@ -108,7 +108,8 @@ class Lessor:
 
         `new` lists leases that were granted just now, which get no extra election timeout.
         """
-        backend, raft = self._backend, self._backend.raft
+        backend = self._backend
+        raft = self._backend.raft
         term = raft.term if raft.has_applied_term_start else 0
         if term != self._term or (term and not self._is_serving and backend.is_serving):
             self._stop()
@@ -315,7 +316,10 @@ class Lessor:
         """Stop tracking. Pending renewals are rejected, and retried on the next leader."""
         self._term = 0
         waiting = self._waiting
-        self._inherited, self._ends, self._queue, self._waiting = [], {}, [], {}
+        self._inherited = []
+        self._ends = {}
+        self._queue = []
+        self._waiting = {}
         self._checkpointed, self._revoking, self._backlog, self._former = {}, {}, Backlog(), []
         for replies in waiting.values():
             for reply in replies:
@@ -336,7 +340,8 @@ class Lessor:
 
     def _schedule(self, lease: Lease, now_s: float) -> bool:
         """Schedule the next check of a lease; return whether the lease needs checkpoints."""
-        end_s, checkpoint_s = self._ends[lease], self._backend.times.checkpoint_s
+        end_s = self._ends[lease]
+        checkpoint_s = self._backend.times.checkpoint_s
         is_long = checkpoint_s > 0 and end_s - now_s > checkpoint_s
         next_s = now_s + checkpoint_s if is_long else end_s
         # Leases restored from a snapshot file share one index, so the ID breaks ties.
@@ -374,7 +379,8 @@ class Lessor:
 
     def _note_changes(self, changed: list[Lease]) -> None:
         """Start tracking granted leases, and stop tracking revoked ones."""
-        leases, metrics = self._kv_machine.store.leases, self._kv_machine.metrics
+        leases = self._kv_machine.store.leases
+        metrics = self._kv_machine.metrics
         revoked: set[Lease] = set()
         for lease in changed:
             # A lease is listed twice if one batch of entries has granted and revoked it.

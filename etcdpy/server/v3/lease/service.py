@@ -91,7 +91,8 @@ class Grant(Unary):
 
     def handle_request(self, call: Call, message: bytes) -> None:
         """Handle a LeaseGrantRequest."""
-        request, context = parse(rpc_pb2.LeaseGrantRequest, message), self._context
+        request = parse(rpc_pb2.LeaseGrantRequest, message)
+        context = self._context
         context.check_available(call)
         context.check_user(call)
         if request.TTL > TTL_MAX_S:
@@ -188,7 +189,8 @@ class KeepAlive(StreamMethod):
         return renewals
 
     def _renew_deferred(self, renewals: _Renewals) -> None:
-        deferred, renewals.deferred = renewals.deferred or [], None
+        deferred = renewals.deferred or []
+        renewals.deferred = None
         for id_, renewal in deferred:
             self._renew(renewals, id_, renewal)
 
@@ -246,7 +248,8 @@ class _Renewals:
         self._rejected_number = 0
         self.rejection: RpcError | None = None
         self.deferred: list[tuple[int, _Renewal]] | None = None
-        self._ttl_s, self._ttl = 0, b""
+        self._ttl_s = 0
+        self._ttl = b""
 
     def ttl_field(self, ttl_s: int) -> bytes:
         """Return the encoded TTL field. It is cached, because a stream's TTLs are mostly equal."""
@@ -271,7 +274,8 @@ class _Renewals:
 
     def reject(self, number: int, rejection: RpcError) -> None:
         """End the call with an error once the responses before `number` have been sent."""
-        self._rejected_number, self.rejection = number, rejection
+        self._rejected_number = number
+        self.rejection = rejection
         if number == self._sent_count + 1:
             self.call.fail_with_error(rejection)
 
@@ -355,7 +359,8 @@ class _TimeToLiveWaiter(CallWaiter):
         self._context.scheduler.add(ResponseJob(self.call, self._encode(left)))
 
     def _encode(self, left: TimeLeft) -> Work[ResponseBody]:
-        store, id_ = self._context.kv_machine.store, self._request.ID
+        store = self._context.kv_machine.store
+        id_ = self._request.ID
         body = ResponseBody()
         body.add(self._context.headers.at(store.revision) + _ttl_fields(id_, left))
         body.add(number_field(LEASE_TIME_TO_LIVE_RESPONSE_GRANTED_TTL, left.granted_s))

@@ -32,7 +32,8 @@ class UnappliedLeases:
 
         Call this only on a leader that has applied the first entry of its term.
         """
-        raft, indexes = self._raft, self._indexes
+        raft = self._raft
+        indexes = self._indexes
         applied = raft.applied
         while indexes and next(iter(indexes.values())) <= applied:
             self._grant_indexes.pop(indexes.popitem(last=False)[0], None)

@@ -41,7 +41,8 @@ async def compute_checksum(kv_machine: KVStateMachine, revision: int = 0) -> Che
     for _ in kv_machine.end_sweep():
         await sleep(0)
     store = kv_machine.store
-    revision, compacted = revision or store.revision, store.compacted
+    revision = revision or store.revision
+    compacted = store.compacted
     work = hash_history(store, revision)
     while True:
         try:
@@ -79,7 +80,8 @@ async def _fetch_checksum(
     transport: PeerTransport, peer: Peer, revision: int, timeout_s: float
 ) -> Checksum | None:
     """Return a peer's checksum, or None if it gives no valid response or another process does."""
-    dialer, url = transport.dialer, peer.current_url
+    dialer = transport.dialer
+    url = peer.current_url
     # The response names no member, and the address may change hands at any time.
     if await dialer.identify(url, timeout_s) != peer.member_id:
         return None

@@ -48,7 +48,8 @@ class Downgrade(Unary):
 
     def _validate(self, call: Call, request: rpc_pb2.DowngradeRequest) -> None:
         """Validate the target version, and respond if it is valid. Raises: RpcError."""
-        backend, target = self._context.backend, _VERSION(request.version)
+        backend = self._context.backend
+        target = _VERSION(request.version)
         if target is None:
             raise RpcError(Code.INVALID_ARGUMENT, _BAD_FORMAT)
         if backend.reported.has_3_6:

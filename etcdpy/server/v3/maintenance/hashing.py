@@ -37,7 +37,8 @@ class HashKV(Unary):
 
     def handle_request(self, call: Call, message: bytes) -> None:
         """Handle a HashKVRequest."""
-        request, context = parse(rpc_pb2.HashKVRequest, message), self._context
+        request = parse(rpc_pb2.HashKVRequest, message)
+        context = self._context
         context.check_available(call)
         durations = context.kv_machine.metrics.history_hashes
         hashing = _HashJob(call, _hash_keys(context, call, request.revision), durations)
@@ -125,7 +126,8 @@ def _hash_keys(context: ServiceContext, call: Call, requested: int) -> _Work:
     """
     yield from context.kv_machine.end_sweep()
     store = context.kv_machine.store
-    now, compacted = store.revision, store.compacted
+    now = store.revision
+    compacted = store.compacted
     if requested == compacted > 0 and not context.backend.reported.has_3_5:
         raise V3Error(COMPACTED)
     checksum = yield from hash_history(store, requested or now, context.backend.bumped_revision)
@@ -138,8 +140,10 @@ def _hash_keys(context: ServiceContext, call: Call, requested: int) -> _Work:
 def _hash_all(context: ServiceContext, call: Call) -> _Work:
     """Respond to Hash: cover the contents of a snapshot file, except the Raft index and term."""
     yield from context.kv_machine.end_sweep()
-    store, checksum = context.kv_machine.store, 0
-    revision, pinned = store.revision, store.pin_changes()
+    store = context.kv_machine.store
+    checksum = 0
+    revision = store.revision
+    pinned = store.pin_changes()
     try:
         for name, parts in sorted(snapshot_file.buckets_of(context.backend).items()):
             checksum = google_crc32c.extend(checksum, name)

@@ -55,7 +55,8 @@ class Status(Unary):
         context = self._context
         context.check_available(call, is_for_learners=True)
         backend = context.backend
-        raft, errors = backend.raft, [] if backend.raft.leader_id else [NO_LEADER]
+        raft = backend.raft
+        errors = [] if backend.raft.leader_id else [NO_LEADER]
         errors += map(format_alarm, backend.kv_machine.store.alarms.find())
         response = rpc_pb2.StatusResponse(
             version=backend.reported.text,
@@ -82,7 +83,8 @@ class Alarm(Unary):
 
     def handle_request(self, call: Call, message: bytes) -> None:
         """Handle an AlarmRequest."""
-        request, context = parse(rpc_pb2.AlarmRequest, message), self._context
+        request = parse(rpc_pb2.AlarmRequest, message)
+        context = self._context
         context.check_available(call)
         if request.action == rpc_pb2.AlarmRequest.GET:
             context.check_user(call)
@@ -153,7 +155,8 @@ class Defragment(Unary):
         took_ns = perf_counter_ns() - began_ns
         backend.kv_machine.metrics.defragmenting_count -= 1
         backend.kv_machine.metrics.defragmentations.observe(took_ns)
-        event, size_bytes = "finished defragmenting directory", backend.size.in_use
+        event = "finished defragmenting directory"
+        size_bytes = backend.size.in_use
         took = format_duration(took_ns)
         extra = fields(
             event,

@@ -198,10 +198,8 @@ class _SnapshotJob:
         self._store = kv_machine.store
         self._pinned = kv_machine.store.pin_changes()
         self._readers[self] = Stall()
-        buckets, sizes = (
-            dict(snapshot_file.buckets_of(context.backend)),
-            snapshot_file.sizes_of(context.backend),
-        )
+        buckets = dict(snapshot_file.buckets_of(context.backend))
+        sizes = snapshot_file.sizes_of(context.backend)
         self._freeze_v2(context)
         if (v2 := self._v2_bucket) is not None:
             buckets[v2.name], sizes[v2.name] = v2.items, v2.sizes()
@@ -231,7 +229,8 @@ class _SnapshotJob:
 
     def _send_file(self, pieces: Iterable[bytes], left_bytes: int) -> Generator[None, None, bytes]:
         """Send the `left_bytes` of a file in messages of equal size, and return its SHA-256."""
-        digest, is_compressed = hashlib.sha256(), self._call.head.encoding == GZIP
+        digest = hashlib.sha256()
+        is_compressed = self._call.head.encoding == GZIP
         blob: list[bytes | memoryview] = []
         missing_bytes = size = min(MESSAGE_BYTES, left_bytes)
         for piece in pieces:
@@ -239,7 +238,8 @@ class _SnapshotJob:
             rest = memoryview(piece)
             while rest and len(rest) >= missing_bytes > 0:
                 blob.append(rest[:missing_bytes])
-                rest, left_bytes = rest[missing_bytes:], left_bytes - size
+                rest = rest[missing_bytes:]
+                left_bytes = left_bytes - size
                 self._send(blob, size, left_bytes)
                 blob = []
                 missing_bytes = size = min(MESSAGE_BYTES, left_bytes)

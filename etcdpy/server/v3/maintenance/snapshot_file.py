@@ -34,7 +34,8 @@ def buckets_of(backend: Backend) -> Buckets:
     The caller must keep all changes pinned while it reads them.
     """
     store = backend.kv_machine.store
-    revision, compacted = store.revision, store.compacted
+    revision = store.revision
+    compacted = store.compacted
     bumped = _bumped_revision(backend)
     buckets: dict[bytes, Callable[[], ItemBatches]] = {
         b"key": lambda: stored_entries(store, revision, compacted, WorkBudget(), bumped),
@@ -47,7 +48,8 @@ def buckets_of(backend: Backend) -> Buckets:
 
 def sizes_of(backend: Backend) -> dict[bytes, SizeBatches]:
     """Return the sizes of the key bucket's entries. Call this together with `buckets_of`."""
-    store, bumped = backend.kv_machine.store, _bumped_revision(backend)
+    store = backend.kv_machine.store
+    bumped = _bumped_revision(backend)
     return {b"key": stored_sizes(store, store.revision, store.compacted, WorkBudget(), bumped)}
 
 
@@ -77,7 +79,8 @@ def _once(items: Sequence[Item]) -> Callable[[], ItemBatches]:
 
 def _small_buckets(backend: Backend) -> dict[bytes, Iterable[Item]]:
     """Return the buckets that are small enough to build in one step."""
-    raft, compacted = backend.raft, backend.kv_machine.store.compacted
+    raft = backend.raft
+    compacted = backend.kv_machine.store.compacted
     voters = [member.id for member in backend.members() if not member.is_learner]
     learners = [member.id for member in backend.members() if member.is_learner]
     conf = {"voters": voters, "learners": learners, "auto_leave": False}
@@ -106,7 +109,8 @@ def _alarm(kind: int, member: int) -> bytes:
 
 def auth_buckets(users: Users) -> dict[bytes, list[Item]]:
     """Return the entries of the three buckets for authentication, unsorted."""
-    roles, user_items = [], []
+    roles = []
+    user_items = []
     for name, permissions in users.roles.items():
         granted = [
             auth_pb2.Permission(permType=one.grant, key=one.key, range_end=one.range_end)  # type: ignore[arg-type]  # the number of an enum

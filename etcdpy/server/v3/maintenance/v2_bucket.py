@@ -90,7 +90,8 @@ class V2Bucket:
 
 
 def _pieces(rows: FrozenRows) -> Iterator[bytes]:
-    pack, pending = msgpack.Packer().pack, bytearray()
+    pack = msgpack.Packer().pack
+    pending = bytearray()
     for row in rows.rows():
         pending += pack(row)
         while len(pending) >= PIECE_BYTES:

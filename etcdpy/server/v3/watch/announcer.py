@@ -53,7 +53,8 @@ class Audience:
     def take_synced(self) -> list[tuple[Subscription, Watcher | None]]:
         """Visit the next few watches, and return those to notify, each with its watcher."""
         if not self.unvisited:
-            self.unvisited, self.is_outdated = list(reversed(self.subscriptions.values())), False
+            self.unvisited = list(reversed(self.subscriptions.values()))
+            self.is_outdated = False
         count = min(WATCHERS_PER_SLICE, len(self.unvisited))
         visited = [self.unvisited.pop() for _ in range(count)]
         return [(one, one.watcher) for one in visited if one.wants_progress and one.is_current]

@@ -122,7 +122,8 @@ class BlockedWatches:
         if is_delayed:
             self._delayed_starts[watch] = None
         if not self._is_in_burst:
-            self._is_in_burst, self._seen_count = True, len(self._delayed_starts)
+            self._is_in_burst = True
+            self._seen_count = len(self._delayed_starts)
             self._ticker.add(self)
         return is_delayed
 
@@ -133,7 +134,8 @@ class BlockedWatches:
         if not is_growing or self._rounds >= GATHER_ROUNDS_MAX:
             for watch in self._delayed_starts:
                 self._await_resume(watch)
-            self._delayed_starts, self._rounds = {}, 0
+            self._delayed_starts = {}
+            self._rounds = 0
             self.resume()
         self._seen_count = len(self._delayed_starts)
         return self._is_in_burst

@@ -164,8 +164,10 @@ class Dispatcher:
 
     def wake(self) -> None:
         """Deliver the new batches, now or as soon as the scheduler has time."""
-        hub, left = self._kv_machine.hub, WATCHERS_PER_SLICE
-        arrived, metrics = self._arrived, self._metrics
+        hub = self._kv_machine.hub
+        left = WATCHERS_PER_SLICE
+        arrived = self._arrived
+        metrics = self._metrics
         arrived += hub.take_batches()
         if not self._is_scheduled and self._pause is None:  # usually all fit, and need no queue
             self._is_scheduled = True
@@ -254,7 +256,8 @@ class Dispatcher:
             self._enqueue(batch, is_history=True)
 
     def _enqueue(self, batch: EventBatch, *, is_history: bool) -> None:
-        mergeable, first = self._mergeable, batch.watchers[0]
+        mergeable = self._mergeable
+        first = batch.watchers[0]
         if not is_history:
             self._live_bytes += batch.size_bytes
             if first in mergeable and mergeable[first].try_merge(batch):
@@ -281,7 +284,8 @@ class Dispatcher:
                 chosen()
                 left -= 1
                 continue
-            batch, begin = chosen.batch, chosen.notified_count
+            batch = chosen.batch
+            begin = chosen.notified_count
             everyone = batch.watchers
             if not begin and not chosen.is_history:
                 self._live_bytes -= batch.size_bytes
@@ -292,7 +296,8 @@ class Dispatcher:
             chosen.notified_count += count
             left -= count
             queue.charge(count * (1 + min(batch.size_bytes, MERGED_BYTES_MAX) * _COST_PER_BYTE))
-            is_heavy, is_done = queue.is_chosen_heavy(), begin + count == len(everyone)
+            is_heavy = queue.is_chosen_heavy()
+            is_done = begin + count == len(everyone)
             if is_done:
                 queue.finish()
                 if chosen.is_history:
@@ -304,7 +309,8 @@ class Dispatcher:
                 return
 
     def _notify(self, delivery: Delivery, watchers: list[Watcher], is_heavy: bool) -> None:
-        metrics, began_ns = self._metrics, perf_counter_ns()
+        metrics = self._metrics
+        began_ns = perf_counter_ns()
         is_too_large = self._live_bytes >= QUEUED_BYTES_MAX and not delivery.is_history
         for watcher in watchers:
             metrics.waiting_count -= 1

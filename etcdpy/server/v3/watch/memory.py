@@ -186,7 +186,8 @@ class StreamMemory:
 
     def has_reached(self, share: float) -> bool:
         """Return whether the events being sent fill this share of either of their limits."""
-        total, own = self._memory.sending, self._memory.sending.parts.get(self._call.sender)
+        total = self._memory.sending
+        own = self._memory.sending.parts.get(self._call.sender)
         return total.size_bytes >= share * total.limit_bytes or (
             own is not None and own.size_bytes >= share * own.limit_bytes
         )
@@ -280,12 +281,14 @@ class StreamMemory:
 
     def check_progress(self) -> None:
         """Drop the held events or reset the stream, if it is stalled and the memory is needed."""
-        call, memory = self._call, self._memory
+        call = self._call
+        memory = self._memory
         self._release_down_to(call.waiting_bytes)
         # A client may abandon one stream and go on using the connection, which must not excuse it.
         own_progress = (self._sent_count, call.waiting_bytes)
         progress = find_call_stall(call) if call.window > 0 else own_progress
-        stalled_s, held = self._stall.check(progress), memory.held.parts.get(call.sender)
+        stalled_s = self._stall.check(progress)
+        held = memory.held.parts.get(call.sender)
         if stalled_s and held is not None and held.is_full:
             self.drop_held()
         if stalled_s >= STALL_S and self._sending and memory.waiting and self.has_reached(1.0):

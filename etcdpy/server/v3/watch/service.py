@@ -138,7 +138,8 @@ class WatchStream:
         if self._deferred is not None:
             self._deferred.append(request)
             return
-        kind, began_ns = request.WhichOneof("request_union"), perf_counter_ns()
+        kind = request.WhichOneof("request_union")
+        began_ns = perf_counter_ns()
         if kind == "create_request":
             self._create(request.create_request)
         elif kind == "cancel_request":
@@ -163,7 +164,8 @@ class WatchStream:
 
     def _handle_deferred(self) -> None:
         """Handle the queued requests."""
-        deferred, self._deferred = self._deferred or [], None
+        deferred = self._deferred or []
+        self._deferred = None
         try:
             for request in deferred:
                 self.handle_request(request)

@@ -48,7 +48,8 @@ def _split_revisions(events: list[bytes]) -> Iterator[list[bytes]]:
     if sum(map(len, events)) <= room_bytes:
         yield events
         return
-    offsets, begin = list(accumulate(map(len, events), initial=0)), 0
+    offsets = list(accumulate(map(len, events), initial=0))
+    begin = 0
     while begin < len(events):
         end = bisect_right(offsets, offsets[begin] + room_bytes) - 1
         if end < len(events):
@@ -69,10 +70,12 @@ def _split_fragments(events: list[bytes], size_max: int) -> Iterator[tuple[list[
     if sum(map(len, events)) < size_max:
         yield events, True
         return
-    begin, size = 0, len(FRAGMENT)
+    begin = 0
+    size = len(FRAGMENT)
     for index, event in enumerate(events):
         if index > begin and size + len(event) >= size_max:
             yield events[begin:index], False
-            begin, size = index, len(FRAGMENT)
+            begin = index
+            size = len(FRAGMENT)
         size += len(event)
     yield events[begin:], True

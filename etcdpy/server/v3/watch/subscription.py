@@ -142,7 +142,8 @@ class Subscription:
 
     def _set_blocked(self, since: int, *, is_buffering: bool) -> None:
         was_blocked = self._is_buffering or self._blocked_at != 0
-        self._blocked_at, self._is_buffering = since, is_buffering
+        self._blocked_at = since
+        self._is_buffering = is_buffering
         self._metrics.blocked_count += int(is_buffering or since != 0) - int(was_blocked)
 
     # The `BlockedWatch` interface
@@ -177,7 +178,8 @@ class Subscription:
 
     def on_events(self, delivery: Delivery) -> None:
         """Send a batch of events, or buffer it if there is backpressure."""
-        batch, blocked = delivery.batch, self._blocked
+        batch = delivery.batch
+        blocked = self._blocked
         size_bytes = batch.size_bytes
         if (
             self._is_buffering
@@ -212,7 +214,8 @@ class Subscription:
 
     def _send_events(self, delivery: Delivery, header: bytes) -> None:
         self.has_sent_events = True
-        batch, call = delivery.batch, self._call
+        batch = delivery.batch
+        call = self._call
         size_bytes = batch.size_bytes
         if size_bytes > PIECE_BYTES and not self._can_send_at_once(size_bytes):
             self._send_shared(delivery)
@@ -241,7 +244,8 @@ class Subscription:
 
     def _send_shared(self, delivery: Delivery) -> None:
         """Send large events without copying them, as fast as the client reads."""
-        batch, memory = delivery.batch, self._blocked.memory
+        batch = delivery.batch
+        memory = self._blocked.memory
         count = memory.sendable_count(batch.events)
         is_whole = count == len(batch.events)
         events, revision = (
