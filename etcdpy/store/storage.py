@@ -57,7 +57,8 @@ class Storage:
         self, wal: Wal, snapshots: Snapshots, meta: SnapshotMeta, log: Replay, limits: Limits
     ) -> None:
         """Start from the snapshot at `meta` and the `log` after it. Use `create` or `recover`."""
-        entries, spans = log.entries, log.spans
+        entries = log.entries
+        spans = log.spans
         if entries and entries[0].index == meta.index:
             del entries[0]
         if meta.index > spans.compacted_index and not limits.keeps_covered_log:
@@ -256,7 +257,8 @@ class Storage:
 
     def find_lost_file(self) -> OSError | None:
         """Return why the newest snapshot or the log after it cannot be opened. Blocking."""
-        meta, segments = self._snapshot_meta, self._wal.segments[:]
+        meta = self._snapshot_meta
+        segments = self._wal.segments[:]
         paths = [a.path for a, b in pairwise(segments) if b.header.last_index > meta.index]
         paths += [segments[-1].path, *([self.snapshots.path_of(meta)] if meta.index else [])]
         try:

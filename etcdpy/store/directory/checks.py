@@ -69,7 +69,8 @@ def check_fresh(files: Files, layout: Layout, found: Format | None) -> None:
 
     `found` is the content of the format file. If it says `ready`, `member/` has been removed.
     """
-    legacy, member = layout.legacy_directories, layout.member_directories
+    legacy = layout.legacy_directories
+    member = layout.member_directories
     if etcd_file := find_log_file(files, legacy.wal_path):
         raise ConfigError(f"{legacy.wal_path} holds the write-ahead log of an etcd ({etcd_file})")
     logs = dict.fromkeys((legacy.wal_path, join(layout.path, LOG_NAME)))

@@ -257,7 +257,8 @@ class DataDir:
         Raises: ConfigError if another store's WAL has appeared meanwhile; DataDirInUseError if
             another process has locked the WAL; FatalError on a disk error.
         """
-        files, layout = self._files, self.layout
+        files = self._files
+        layout = self.layout
         with fatal_on_os_error("create a store in", self.path):
             # Sync even existing directories: their creator may have been killed before syncing
             # them.
@@ -312,7 +313,8 @@ class DataDir:
 
     def _find_store(self, names: list[str], *, is_read_only: bool) -> Format | None:
         """Return the complete store in the directory, which holds `names`, if there is one."""
-        files, layout = self._files, self.layout
+        files = self._files
+        layout = self.layout
         found, store, self.patches = read_descriptions(files, self.path, names)
         self._found = found
         if store is not None and found != store._replace(state=MOVING):
@@ -331,12 +333,14 @@ class DataDir:
         return found if is_legacy else None
 
     def _open_store(self, store: Format, *, is_read_only: bool) -> None:
-        files, layout = self._files, self.layout
+        files = self._files
+        layout = self.layout
         is_new_here = store != self._found  # `member/` was copied or swapped in
         if is_new_here or store.version < V3_ENGINE:
             reject_other_layout(files, layout, store)
         check_log(files, layout, store)
-        self._store, self.is_fresh = store, False
+        self._store = store
+        self.is_fresh = False
         if store.version >= V3_ENGINE:
             self.files = files  # nothing will move
         self._lock_log()
@@ -379,7 +383,8 @@ class DataDir:
 
     def _clear_interrupted(self) -> None:
         """Remove the files of an interrupted creation, restore or backup. Raises: OSError."""
-        files, layout = self._files, self.layout
+        files = self._files
+        layout = self.layout
         for path in dict.fromkeys((layout.legacy_directories.wal_path, join(self.path, LOG_NAME))):
             remove_files(files, path, own.SEGMENT, own.UNFINISHED_SEGMENT)
         if self.is_incomplete:

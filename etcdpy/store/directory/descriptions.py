@@ -26,7 +26,8 @@ def read_descriptions(files: Files, path: str, names: list[str]) -> Descriptions
 
     Raises: DamagedStoreError if one is damaged and the other cannot replace it; FatalError.
     """
-    outer_path, inner_path = join(path, FORMAT_NAME), join(path, STORE_NAME)
+    outer_path = join(path, FORMAT_NAME)
+    inner_path = join(path, STORE_NAME)
     has_inner = MEMBER_NAME in names and has_store_file(files, path)
     try:
         outer = read_format(files, outer_path) if FORMAT_NAME in names else None

@@ -111,7 +111,8 @@ class Reserves:
 
         The member may still need it, as when a restart writes the versions of the log's tail again.
         """
-        volume, size_bytes = None, 0
+        volume = None
+        size_bytes = 0
         with suppress(OSError):  # the block reports it
             volume, size_bytes = self.find(place), os.stat(place).st_size
         yield

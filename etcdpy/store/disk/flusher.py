@@ -22,7 +22,8 @@ _OPEN_MAX = 2
 # struct iocb: data, key, rw_flags, opcode, priority, handle, buffer, length, offset, reserved,
 # flags, eventfd to signal.
 _REQUEST = struct.Struct("=QIIHhIQQqQII")
-_FDSYNC, _RESFD = 3, 1
+_FDSYNC = 3
+_RESFD = 1
 # struct io_event: data, request, result, second result.
 _EVENT = struct.Struct("=QQqq")
 _COUNTER_BYTES = 8  # the size of an eventfd's counter

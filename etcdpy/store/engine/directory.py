@@ -194,7 +194,8 @@ class VersionDirectory:
         """
         encoded = encode_batch(batch)
         self.check_room(len(encoded.records) + len(encoded.block))
-        records, index = versions_name(file.number), index_name(file.number)
+        records = versions_name(file.number)
+        index = index_name(file.number)
         self.files.write(self._created(records), file.size_bytes, encoded.records)
         self.files.write(self._created(index), file.index_bytes, encoded.block)
         with self._lock:
@@ -276,7 +277,8 @@ class VersionDirectory:
             self._make()
             handle = self.files.create(join(self.path, name))
             with self._lock:
-                self._handles[name], self._has_new_names = handle, True
+                self._handles[name] = handle
+                self._has_new_names = True
         return handle
 
     # Reading

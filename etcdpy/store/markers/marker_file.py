@@ -28,7 +28,8 @@ def write_marker(data_dir: DataDir, name: str, fields: Mapping[str, object]) -> 
 
 def find_marker(data_dir: DataDir, name: str, parse: Callable[[Any], _T], damaged: _T) -> _T | None:
     """Return the parsed fields of this store's marker, `damaged`, or None if it has no marker."""
-    files, path = data_dir.files, join(data_dir.path, name)
+    files = data_dir.files
+    path = join(data_dir.path, name)
     names: list[str] = []
     with fatal_on_os_error("read", path), suppress(FileNotFoundError):
         names = files.list_names(parent(path))

@@ -74,7 +74,8 @@ def write_records(files: Files, data_path: str, store_id: bytes, records: Record
 
 def read_records(files: Files, data_path: str, store_id: bytes) -> FoundRecords:
     """Read the file in a data directory. Raises: FatalError on a disk error."""
-    path, names = join(data_path, PEERS_NAME), []
+    path = join(data_path, PEERS_NAME)
+    names = []
     with fatal_on_os_error("read", parent(path)), suppress(FileNotFoundError):
         names = files.list_names(parent(path))
     if basename(path) not in names:

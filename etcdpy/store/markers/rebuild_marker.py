@@ -31,7 +31,8 @@ def find_rebuild(data_dir: DataDir) -> Rebuild | None:
 
 
 def _parse(found: Any) -> Rebuild:
-    donors, urls = tuple(map(int, found["donors"])), tuple(map(str, found["peer_urls"]))
+    donors = tuple(map(int, found["donors"]))
+    urls = tuple(map(str, found["peer_urls"]))
     return Rebuild(int(found["index_min"]), donors, urls)
 
 

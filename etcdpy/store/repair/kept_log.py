@@ -75,8 +75,10 @@ class KeptLog:
         if not self._log.joins(meta.index, meta.term):
             term, vote, _ = self._log.end.hard_state
             if meta.term > term:
-                term, vote = meta.term, 0
-            files, path = self._data_dir.files, self._data_dir.wal_path
+                term = meta.term
+                vote = 0
+            files = self._data_dir.files
+            path = self._data_dir.wal_path
             wal = Wal.resume(files, path, self._scan, self._log.end, Limits())
             try:
                 wal.install((term, vote, meta.index), meta.index, meta.term)

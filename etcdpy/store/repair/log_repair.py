@@ -53,7 +53,8 @@ def choose_and_repair(
 
     Raises: DamagedStoreError, having changed nothing, if data is lost; FatalError on a disk error.
     """
-    files, store_id = snapshots.files, snapshots.store_id
+    files = snapshots.files
+    store_id = snapshots.store_id
     try:
         scanned = scan(files, directory, store_id)
     except DamagedStoreError as error:
@@ -111,7 +112,8 @@ def _keep_needed(
 
 def _copy_log(files: Files, last: Segment, log: Replay, index: int, term: int) -> str:
     """Durably write the log after entry `index` as the segment after `last`; return its path."""
-    directory, hard_state = parent(last.path), log.end.hard_state
+    directory = parent(last.path)
+    hard_state = log.end.hard_state
     header = last.header._replace(
         sequence=last.header.sequence + 1,
         salt=files.random_bytes(SALT_BYTES),

@@ -57,7 +57,8 @@ class ReadableLog:
         if decoded := decode_or_correct_header(data, path, []):
             header, link = decoded
             self._reach(header.last_term, header.last_index)
-            salt, at = header.salt, link.end
+            salt = header.salt
+            at = link.end
         else:
             salt, at = find_first_frame(data)
         while salt and at is not None:
@@ -110,7 +111,8 @@ def read_intact_rows(files: Files, path: str, machine: int) -> Iterator[Snapshot
         offset = record.FILE_HEADER.size + length
         while offset + HEADER_BYTES <= size:
             header = files.read(handle, offset, HEADER_BYTES)
-            block, begin = read_header(header), offset + HEADER_BYTES
+            block = read_header(header)
+            begin = offset + HEADER_BYTES
             offset = begin + block.length
             if not any(header):
                 return

@@ -94,7 +94,8 @@ def extend_back(files: Files, log: Replay, segments: list[Segment]) -> None:
         (at for at, segment in enumerate(segments) if segment.header.last_index <= log.floor),
         default=0,
     )
-    first, size_bytes = start, 0
+    first = start
+    size_bytes = 0
     with suppress(FatalError):
         while first > 0 and size_bytes < COVERED_BYTES_MAX:
             first -= 1

@@ -93,7 +93,8 @@ def set_aside(files: Files, layout: Layout) -> str:
         make_dirs(files, target)
         write_whole(files, join(root, _MARKER_NAME), b"")
         for source, name, pattern in _parts(layout):
-            usual, beside = join(target, name), join(source, SET_ASIDE_NAME, number)
+            usual = join(target, name)
+            beside = join(source, SET_ASIDE_NAME, number)
             if moved := [one for one in _list(files, source) if pattern.fullmatch(one)]:
                 # A log that was copied to --wal-dir has left files with the same names behind.
                 is_taken = not {*moved}.isdisjoint(_list(files, usual))

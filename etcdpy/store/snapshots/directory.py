@@ -134,7 +134,8 @@ class Snapshots(NamedTuple):
             if UNFINISHED_SNAPSHOT.fullmatch(name):
                 found.leftovers.append(path)
             elif match := SNAPSHOT.fullmatch(name):
-                term, index = int(match[1], 16), int(match[2], 16)
+                term = int(match[1], 16)
+                index = int(match[2], 16)
                 found.snapshots.append(SnapshotInfo(index, term, path, match[3] == RECEIVED_SUFFIX))
             elif not SNAPSHOT_FILE.fullmatch(name):
                 found.unknown_files.append(path)

@@ -102,7 +102,8 @@ class Packer:
     def end(self) -> PackedRows:
         """Return the remaining rows as a block."""
         rows = PackedRows(self._machine, len(self._parts), b"".join(self._parts))
-        self._parts, self._size = [], 0
+        self._parts = []
+        self._size = 0
         return rows
 
 

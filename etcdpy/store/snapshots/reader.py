@@ -53,7 +53,8 @@ class SnapshotReader:
             raise CorruptSnapshotError(f"cannot open it: {reason_of(error)}") from error
         try:
             self.size_bytes = self._size()
-            position, offset = self._read_header(store_id), 0
+            position = self._read_header(store_id)
+            offset = 0
             if self.version == FIRST_VERSION:
                 self._footer: tuple[Any, ...] = ()
                 position = (*position, LEVEL_V2)
@@ -85,7 +86,8 @@ class SnapshotReader:
 
         Raises: CorruptSnapshotError at the first corruption, which may be after the last row.
         """
-        offset, chain = self._body_at, ChecksumChain(self._crc)
+        offset = self._body_at
+        chain = ChecksumChain(self._crc)
         totals = [0, 0, 0]
         while True:
             header = self._read(offset, HEADER_BYTES)

@@ -157,7 +157,8 @@ class Replay:
 
     def _drop(self) -> None:
         """Drop the oldest committed entries until the rest fit in the memory limit."""
-        parts, commit = self._parts, self.end.hard_state[2]
+        parts = self._parts
+        commit = self.end.hard_state[2]
         while self._memory_bytes > self._memory_bytes_max:
             if parts[0].first + len(parts[0].entries) - 1 > commit:
                 break

@@ -142,7 +142,9 @@ def list_segments(files: Files, directory: str) -> tuple[list[str], list[str], l
     """
     with fatal_on_os_error("read", directory):
         names = files.list_names(directory)
-    found, leftovers, unknown_files = [], [], []
+    found = []
+    leftovers = []
+    unknown_files = []
     for name in names:
         path = join(directory, name)
         if SEGMENT.fullmatch(name):

@@ -115,7 +115,8 @@ class LogView:
             return
         # This runs after every batch once the log has reached its limit, so it does in one pass
         # what `compact` would do.
-        entries, position = self._entries, dead
+        entries = self._entries
+        position = dead
         end = min(index - self._offset, dead + RELEASE_COUNT)
         while excess_bytes > 0 and position < end:
             self._compacted_term, _, _, data = entries[position]

@@ -109,7 +109,8 @@ class Wal:
 
         Raises: FatalError on a disk error.
         """
-        segment, tail = scan.segments[-1], scan.tail
+        segment = scan.segments[-1]
+        tail = scan.tail
         with fatal_on_os_error("persist", segment.path):
             for path in scan.leftovers:
                 files.unlink(path)
