@@ -31,7 +31,8 @@ class Certificates:
                 f"{conflicts[0]} cannot be set here; pass tls=True or client_certs=True for"
                 " generated certificates, or use etcdpy.Server with your own"
             )
-        self._has_tls, self._has_client_certs = tls or client_certs, client_certs
+        self._has_tls = tls or client_certs
+        self._has_client_certs = client_certs
         self._remove: Callable[[], object] | None = None
         self._authority: Authority | None = None
 

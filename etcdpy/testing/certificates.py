@@ -44,7 +44,8 @@ class Authority:
         key = new_key()
         certificate = self._issuer.issue(common_name, key, _VALIDITY, LOOPBACK)
         stem = f"{certificate.serial_number:x}"[:12]  # a common name may be no valid file name
-        cert_file, key_file = self._directory / f"{stem}.pem", self._directory / f"{stem}-key.pem"
+        cert_file = self._directory / f"{stem}.pem"
+        key_file = self._directory / f"{stem}-key.pem"
         key_file.touch(0o600)
         key_file.write_bytes(encode_key(key))
         cert_file.write_bytes(encode_certificate(certificate))

@@ -235,7 +235,8 @@ class _Unpickler(pickle.Unpickler):
 def serve() -> None:
     """Run the child process, whose standard input is its end of the socket pair."""
     signal.signal(signal.SIGTERM, lambda *_: sys.exit())
-    child, link = _Child(), _Link(socket.socket(fileno=0))
+    child = _Child()
+    link = _Link(socket.socket(fileno=0))
     link.socket.setblocking(True)  # green sockets are created non-blocking
     try:
         with link.socket, suppress(ConnectionError):

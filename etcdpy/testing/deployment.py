@@ -143,7 +143,8 @@ class Deployment:
 
         Raises: ServerError if there is no leader within `timeout`.
         """
-        time_s, timeout_s = to_span(seconds, "seconds"), to_span(timeout, "timeout")
+        time_s = to_span(seconds, "seconds")
+        timeout_s = to_span(timeout, "timeout")
         servers = self._get_servers()
         if self._ahead_s + time_s > _AHEAD_S_MAX:
             raise ValueError(f"the clock can advance by 100 years in total, not {seconds!r} s more")
