@@ -41,7 +41,8 @@ class Expiry:
             self.remove(node, path)
             if expiration_ns is not None and 0 < renewed_ns < expiration_ns:
                 renewal = (expiration_ns, renewed_ns) if self.outages.synced_ns else None
-        node.expiration_ns, node.renewal = expiration_ns, renewal
+        node.expiration_ns = expiration_ns
+        node.renewal = renewal
         if expiration_ns is not None:
             self._order.add((expiration_ns, path))
 

@@ -102,7 +102,8 @@ class FrozenListing:
 
     def rows(self) -> Iterator[Row]:
         """Yield the directory itself and then its listed descendants, parents first."""
-        index, now_ns = self.index, self._now_ns
+        index = self.index
+        now_ns = self._now_ns
         yield self._shown, True
         opened = [self._open(self._children, self._shown.key)]
         while opened:
@@ -120,7 +121,8 @@ class FrozenListing:
                     ttl = 0 if ends_ns is None else -((now_ns - ends_ns) // NS_PER_S)
                     if ends_ns is None or 0 < ttl <= TTL_S_MAX:
                         # The common case inlines `view`, which saves a fifth of a listing's time.
-                        key, modified = prefix + name, node.modified_index
+                        key = prefix + name
+                        modified = node.modified_index
                         row = (key, node.value, False, ends_ns, ttl, modified, node.created_index)
                         yield row, False
                     else:

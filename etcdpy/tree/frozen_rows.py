@@ -53,7 +53,9 @@ class FrozenRows:
         """
         yield self._header
         yield (NODE, 1, CLUSTER_ROOT[1:], None, 0, 0, None)
-        depth, count, is_wanted = 0, 1, False
+        depth = 0
+        count = 1
+        is_wanted = False
         for shown, has_children in self._listing.rows():
             if self._listing.is_invalidated:
                 raise TooManyChangesError

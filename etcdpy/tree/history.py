@@ -88,7 +88,8 @@ class History:
             if self._large or self._checksums:
                 self._large_bytes -= self._large.pop(oldest.index, 0)
                 self._checksums.pop(oldest.index, None)
-        value, prev = event.node.value, event.prev_node
+        value = event.node.value
+        prev = event.prev_node
         if (value and len(value) > SMALL_BYTES_MAX) or (
             prev is not None and prev.value and len(prev.value) > SMALL_BYTES_MAX
         ):
@@ -108,7 +109,8 @@ class History:
 
     def _drop_values(self, at: int) -> None:
         event = self._events[at]
-        node, prev = event.node, event.prev_node
+        node = event.node
+        prev = event.prev_node
         if _large_size(node):
             checked = _checked_bytes(node)
             self._checksums[event.index] = crc32(checked), len(checked)
@@ -186,13 +188,16 @@ class History:
         A watcher that is no stream gets at most one. See `covers` for the other arguments.
         Raises: EtcdError EVENT_INDEX_CLEARED if its next event may be lost.
         """
-        path, since, oldest = watcher.path, watcher.since, index - len(self._events) + 1
+        path = watcher.path
+        since = watcher.since
+        oldest = index - len(self._events) + 1
         if since > index:
             return True
         if not (self.covers(path, since, index, node) or self._has_successor(path, since - 1)):
             raise _cleared(oldest, since, index)
         first = self._find_search_start(path, since, oldest)
-        is_stream, size = watcher.is_stream, 0
+        is_stream = watcher.is_stream
+        size = 0
         prefix = below(path) if watcher.is_recursive else None
         for event in islice(self._events, first - oldest, None):
             if event.is_refresh or not _matches(event, path, prefix, is_stream=is_stream):
@@ -212,7 +217,8 @@ def is_whole(event: Event) -> bool:
     """Return whether an event of the history still has the values that a watcher would get."""
     if event.is_refresh:
         return True
-    node, prev = event.node, event.prev_node
+    node = event.node
+    prev = event.prev_node
     if node.value is None and not node.is_dir and event.action not in REMOVALS:
         return False
     return prev is None or prev.is_dir or prev.value is not None

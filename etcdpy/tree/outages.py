@@ -52,7 +52,8 @@ class Outages:
                 # Only the part before the expiration becomes working time after it.
                 lost_ns = max(0, min(end_ns, expiration_ns) - start_ns)
                 due_ns += end_ns - start_ns - max(0, lost_ns - grace_ns)
-                grace_ns, counted_ns = max(0, grace_ns - lost_ns), end_ns
+                grace_ns = max(0, grace_ns - lost_ns)
+                counted_ns = end_ns
         return min(due_ns, expiration_ns + OVERDUE_NS_MAX), counted_ns
 
 

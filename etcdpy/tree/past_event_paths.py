@@ -29,7 +29,9 @@ class PastEventPaths:
 
     def add(self, event: Event) -> None:
         """Record an event that is newer than all earlier ones."""
-        marks, index, node = self.marks, event.index, event.node
+        marks = self.marks
+        index = event.index
+        node = event.node
         path = node.key[:PATH_BYTES_MAX]
         if node.is_dir and event.action in REMOVALS:
             self.floors[path] = index
@@ -51,7 +53,8 @@ class PastEventPaths:
 
     def _fold(self) -> None:
         """Drop at least half of the marks, so that this is rare."""
-        marks, floors = self.marks, self.floors
+        marks = self.marks
+        floors = self.floors
         paths = sorted(filter(None, marks), key=len)  # parents first
         children: defaultdict[bytes, list[bytes]] = defaultdict(list)
         for path in paths:

@@ -84,7 +84,8 @@ class Capture:
         for depth, name, node in self._nodes:
             self._node_count += 1
             value = node.value if node.children is None else None
-            modified, created = node.modified_index, node.created_index
+            modified = node.modified_index
+            created = node.created_index
             row = (NODE, depth, name, value, modified, created, node.expiration_ns)
             yield row if node.renewal is None else self._with_renewal(row, node.renewal)
         while len(self._journal) > CHANGES_LEFT_MAX and not self.is_invalidated:
@@ -114,7 +115,8 @@ class Capture:
         tree = self._tree
         if not self._is_extended:
             return (HEADER, FORMAT_VERSION, tree.index, tree.stats.counts())
-        outages, marks = tree.expiry.outages, tree.history.marks
+        outages = tree.expiry.outages
+        marks = tree.history.marks
         return (
             *(HEADER, EXTENDED_VERSION, tree.index, tree.stats.counts()),
             *(outages.synced_ns, tuple(outages.gaps), tree.history.first_marked),
@@ -149,7 +151,8 @@ class Capture:
                 directories.add(path)
                 value = None
             self._change_count += 1
-            modified, created = node.modified_index, node.created_index
+            modified = node.modified_index
+            created = node.created_index
             row = (PLACED, path, value, modified, created, node.expiration_ns)
             yield row if node.renewal is None else self._with_renewal(row, node.renewal)
 

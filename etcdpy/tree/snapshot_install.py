@@ -39,7 +39,8 @@ def replace_state(tree: Tree, other: Tree) -> MissedEvents:
     tree.journal = None  # invalidates any capture in progress
     # Open listings keep using the old root, which no longer changes.
     tree.old_values = other.old_values
-    events, incomplete = [], PastEventPaths()
+    events = []
+    incomplete = PastEventPaths()
     for event in tree.history:
         if event.index >= missed and is_whole(event):
             events.append(event)
@@ -47,7 +48,8 @@ def replace_state(tree: Tree, other: Tree) -> MissedEvents:
             incomplete.add(event)
     cut = []
     for watcher in list(tree.hub.watchers()):
-        path, since = watcher.path, max(watcher.since, missed)
+        path = watcher.path
+        since = max(watcher.since, missed)
         is_covered = tree.history.covers(path, since, tree.index, tree.find_node(path))
         if not is_covered or incomplete.last_index(path) >= since:
             tree.hub.remove(watcher)

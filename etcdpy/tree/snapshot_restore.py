@@ -48,7 +48,9 @@ class Restorer:
         self._names: list[bytes] = []  # the names of the directories in _path, except the root
         self._expirations: list[tuple[int, bytes]] = []
         self._events: list[Event] = []
-        self._outages, self._marks, self._first_marked = Outages(), PastEventPaths(), 0
+        self._outages = Outages()
+        self._marks = PastEventPaths()
+        self._first_marked = 0
         self._node_count = 0
         self._change_count = 0
         self._row_count = 0
@@ -97,7 +99,8 @@ class Restorer:
         self._tree.expiry = Expiry(self._expirations)
         self._tree.expiry.outages = self._outages
         history = self._tree.history = History(self._events)
-        history.marks, history.first_marked = self._marks, self._first_marked
+        history.marks = self._marks
+        history.first_marked = self._first_marked
         return self._tree
 
     def _damage(self, reason: str) -> ContentError:
@@ -127,7 +130,8 @@ class Restorer:
         _check_ints(synced_ns, first)
         self._outages = Outages(synced_ns, map(_pair_of, gaps))
         marks, floors = indexes
-        self._marks, self._first_marked = PastEventPaths(marks, floors), first
+        self._marks = PastEventPaths(marks, floors)
+        self._first_marked = first
         for path, index in (*marks, *floors):
             _check_ints(index)
             is_path = type(path) is bytes and path[:1] in (b"", b"/")

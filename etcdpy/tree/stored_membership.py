@@ -227,7 +227,8 @@ def check_command(command: Command) -> None:
 
     Raises: ValueError otherwise, because the membership data could become unreadable.
     """
-    path, value = command.path, command.value
+    path = command.path
+    value = command.value
     if path != CLUSTER_ROOT and not path.startswith(CLUSTER_ROOT + b"/"):
         return
     is_permanent_file = not (command.is_dir or command.is_unique) and command.expiration_ns is None

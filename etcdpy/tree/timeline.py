@@ -28,7 +28,8 @@ def begin_timeline(tree: Tree, timeline: str, now_ns: int) -> Command:
     node = tree.find_node(BACKUP_TIMELINE)
     if node is None:
         return Command(CommandKind.CREATE, now_ns, BACKUP_TIMELINE, timeline.encode())
-    kind, index = CommandKind.COMPARE_AND_SWAP, node.modified_index
+    kind = CommandKind.COMPARE_AND_SWAP
+    index = node.modified_index
     return Command(kind, now_ns, BACKUP_TIMELINE, timeline.encode(), prev_index=index)
 
 

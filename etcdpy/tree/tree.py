@@ -118,7 +118,9 @@ class Tree:
         Raises: EtcdError NOT_A_DIRECTORY, KEY_NOT_FOUND (refresh of a missing key), ROOT_READ_ONLY,
             NOT_A_FILE.
         """
-        path, value, is_refresh = command.path, command.value, command.is_refresh
+        path = command.path
+        value = command.value
+        is_refresh = command.is_refresh
         node, depth, names = descend(self.root, path)
         prev: NodeView | None = None
         if depth == len(names):
@@ -265,7 +267,8 @@ class Tree:
         A directory is removed with all its contents, as one event.
         """
         events: list[Event] = []
-        expiry, postponed_count = self.expiry, 0
+        expiry = self.expiry
+        postponed_count = 0
         expiry.outages.note(now_ns if spares_renewed else 0)
         while len(events) < limit and postponed_count < _POSTPONED_COUNT_MAX:
             path = expiry.pop_due(now_ns)
@@ -327,7 +330,9 @@ class Tree:
 
         A replaced file's Node object is reused, which is safe because only the tree refers to it.
         """
-        index, is_dir, expiration_ns = self.index, command.is_dir, command.expiration_ns
+        index = self.index
+        is_dir = command.is_dir
+        expiration_ns = command.expiration_ns
         if expiration_ns is not None and expiration_ns < EXPIRATION_NS_MIN:
             expiration_ns = None
         if expiration_ns is not None or node.expiration_ns is not None:
@@ -351,8 +356,11 @@ class Tree:
         A refresh keeps the old value. The expiration is used as given, however far in the past,
         except that 0 means permanent, as in etcd.
         """
-        path, value, now_ns = command.path, command.value, command.now_ns
-        prev, is_refresh = view(node, path, now_ns), command.is_refresh
+        path = command.path
+        value = command.value
+        now_ns = command.now_ns
+        prev = view(node, path, now_ns)
+        is_refresh = command.is_refresh
         index = self.index = self.index + 1
         is_same = is_refresh or value == node.value
         self.expiry.move(node, path, command.expiration_ns or None, now_ns if is_same else 0)

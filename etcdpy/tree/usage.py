@@ -100,7 +100,8 @@ class TreeSize:
             if not self._previous.has_garbage:
                 self._previous = None
         oldest_index = self._old_values.oldest_index
-        deferred, garbage = self._deferred, self._garbage
+        deferred = self._deferred
+        garbage = self._garbage
         while deferred and (oldest_index is None or deferred[0][0].index <= oldest_index):
             garbage.append(deferred.popleft())
         left = nodes_max
