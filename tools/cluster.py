@@ -41,7 +41,8 @@ class Member:
         self.url = values.get("--advertise-client-urls", "http://localhost:2379")
         self.log = Path(f"{self.label}.log")
         self._is_ready = False
-        self._reason, self._reason_due_s = "", inf
+        self._reason = ""
+        self._reason_due_s = inf
 
     def __str__(self) -> str:
         return f"{self.name} ({self.url}, {self.log})"

@@ -135,7 +135,9 @@ def _property_of(kind: dict[str, Any], default: object = None) -> dict[str, Any]
 
 def _describe(setting: Setting, field: dict[str, Any]) -> dict[str, Any]:
     """Return the schema of a model's field as it is written in a file."""
-    default, text, notes = field["default"], field["description"], _notes_of(setting)
+    default = field["default"]
+    text = field["description"]
+    notes = _notes_of(setting)
     if setting.value_type in COMMA_SEPARATED_TYPES:
         default = ",".join(default)
     if setting.flag in NO_EFFECT_FLAGS:
@@ -201,14 +203,16 @@ def _yaml_of(value: object) -> str:
 
 def _entry_of(key: str, setting: Setting, indent: str) -> str:
     """Return a setting's lines in the example: its help, its unit and range, and its default."""
-    notes, prefix = _notes_of(setting), f"{indent}# "
+    notes = _notes_of(setting)
+    prefix = f"{indent}# "
     comment = textwrap.TextWrapper(_LINE_LENGTH_MAX, prefix, prefix, break_on_hyphens=False)
     lines = comment.wrap(setting.help) + (comment.wrap(f"({notes})") if notes else [])
     default = setting.default
     if isinstance(default, tuple) and setting.value_type is not STRING_LIST:
         default = show_default(setting)
     if setting.key in _COMMENTED_OUT:
-        indent, default = prefix, _COMMENTED_OUT[setting.key]
+        indent = prefix
+        default = _COMMENTED_OUT[setting.key]
     return "\n".join([*lines, f"{indent}{key}: {_yaml_of(default)}\n"])
 
 

@@ -56,7 +56,9 @@ def build(work: Path) -> list[Path]:
         "SOURCE_DATE_EPOCH": _git("log", "-1", "--format=%ct"),
     }
     packages = build_packages(environment, work / "packages")  # first: it may lack a program
-    export, pure, python = work / "export", work / "pure", work / "venv/bin/python"
+    export = work / "export"
+    pure = work / "pure"
+    python = work / "venv/bin/python"
     _git("archive", f"--output={work / 'head.tar'}", "--prefix=export/", "HEAD")
     _run(environment, work, "tar", "-xf", "head.tar")
     _run(environment, work, sys.executable, "-m", "venv", "venv")
@@ -112,7 +114,8 @@ def _run(environment: Mapping[str, str], directory: Path, *words: str | Path) ->
 
 def main(version: str = "") -> int:
     """Build a release of the checkout in the working directory, and return the exit code."""
-    began_s, dist = time.time(), Path("dist")
+    began_s = time.time()
+    dist = Path("dist")
     try:
         check(version, date.today())
         with tempfile.TemporaryDirectory(prefix="etcdpy-release-") as work:

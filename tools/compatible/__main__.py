@@ -69,7 +69,8 @@ def run_tests(project: Path, tests: list[str], job_count: int) -> tuple[int, Res
 
 def main(arguments: list[str] | None = None) -> int:
     """Test the project in the current directory, and return the exit status."""
-    options, root = make_parser().parse_args(arguments), Path.cwd()
+    options = make_parser().parse_args(arguments)
+    root = Path.cwd()
     # Below the checkout, the release's tests still find earlier releases in the git history.
     (root / "build").mkdir(exist_ok=True)
     with tempfile.TemporaryDirectory(prefix="compatible-", dir=root / "build") as directory:

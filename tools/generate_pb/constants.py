@@ -37,7 +37,8 @@ def modules(types: Types) -> dict[str, str]:
 
 
 def _module(types: Types, docstring: str, value_of: Callable[[FieldDescriptor], str]) -> str:
-    lines, names = [module_head(docstring), "from typing import Final"], set()
+    lines = [module_head(docstring), "from typing import Final"]
+    names = set()
     for message in _MESSAGES.split():
         lines.append("")
         for field in types[message].fields:

@@ -80,7 +80,8 @@ from etcdpy.pb.messages import BOOL, BYTES, INT, TEXT, UINT, Fields, FlatMessage
 
 def modules(types: Types) -> dict[str, str]:
     """Return the source of each module, by file name."""
-    sources, homes = {}, dict[str, str]()
+    sources = {}
+    homes = dict[str, str]()
     for module, (subject, names) in _MODULES.items():
         lines = [module_head(f"The messages of {subject}."), _IMPORTS]
         # ruff removes the imports that a module does not use.
@@ -108,7 +109,8 @@ def _with_dependencies(message: Descriptor) -> Iterator[Descriptor]:
 
 
 def _class(message: Descriptor) -> Iterator[str]:
-    fields, rows = _fields(message), []
+    fields = _fields(message)
+    rows = []
     base = "Response" if "header" in message.fields_by_name else "Message"
     yield f"class {message.name}({'FlatMessage' if message.name == 'KeyValue' else base}):"
     yield f'    """The protobuf message `{message.full_name.removeprefix("etcdpy.")}`."""'

@@ -178,7 +178,8 @@ def _scanner_name(request: _Request) -> str:
 
 
 def _scanner(message: Descriptor, request: _Request) -> Iterator[str]:
-    has_range, name = request.arguments == _KEY_RANGE, message.name
+    has_range = request.arguments == _KEY_RANGE
+    name = message.name
     yield f"def {_scanner_name(request)}(data: bytes, at: int, end: int) -> {name} | None:"
     yield f'    """Decode the {name} in `data[at:end]`, or return None."""'
     yield f"    request, last_tag = {name}(), 0"
@@ -202,7 +203,8 @@ def _scanner(message: Descriptor, request: _Request) -> Iterator[str]:
 
 
 def _reader(message: Descriptor, request: _Request) -> Iterator[str]:
-    has_range, name = request.arguments == _KEY_RANGE, message.name
+    has_range = request.arguments == _KEY_RANGE
+    name = message.name
     yield f"def {request.reader}(data: bytes) -> {name}:"
     yield f'    """Decode a {name}. Raises: MalformedError."""'
     if request.has_scanner:

@@ -30,7 +30,8 @@ def compile_protos(output: Path) -> Types:
     descriptors = output / "descriptors"
     sources = sorted(str(path.relative_to(ROOT)) for path in (ROOT / PACKAGE).glob("*.proto"))
     _protoc(f"--descriptor_set_out={descriptors}", *sources)
-    pool, types = DescriptorPool(), Types()
+    pool = DescriptorPool()
+    types = Types()
     for file in FileDescriptorSet.FromString(descriptors.read_bytes()).file:
         added = pool.AddSerializedFile(file.SerializeToString())
         for message in file.message_type:
@@ -52,7 +53,8 @@ def module_head(docstring: str) -> str:
 def tag_literal(field: FieldDescriptor) -> str:
     """Return the source of a field's encoded tag."""
     is_sized = field.type in _LENGTH_DELIMITED or field.is_repeated  # numbers are packed
-    tag, text = field.number << 3 | (2 if is_sized else 0), ""
+    tag = field.number << 3 | (2 if is_sized else 0)
+    text = ""
     while tag >= 0x80:
         text += f"\\x{tag & 0x7F | 0x80:02x}"
         tag >>= 7

@@ -37,7 +37,9 @@ def parse() -> argparse.Namespace:
 
 def main() -> None:
     """Test mutants of the project in the current directory, and print each result."""
-    options, root, started_s = parse(), Path.cwd(), time.monotonic()
+    options = parse()
+    root = Path.cwd()
+    started_s = time.monotonic()
     sys.stdout.reconfigure(line_buffering=True)
     places = options.places or ["etcdpy"]
     lines = changed_lines(root, options.since) if options.since else all_lines(root)
@@ -48,7 +50,8 @@ def main() -> None:
     print(f"seed {options.seed}, {len(mutants)} mutants in {len(lines)} lines")
     if not mutants:
         return
-    end_s, grace_s = started_s + options.time, options.timeout
+    end_s = started_s + options.time
+    grace_s = options.timeout
     words = [*OPTIONS, f"--tier={options.tier}"] if options.tier else OPTIONS
     hunt = Hunt(
         mutants, words, jobs=options.jobs, end_s=end_s, grace_s=grace_s, is_quick=options.quick
@@ -76,7 +79,8 @@ def report(mutants: list[Mutant], hunt: Hunt) -> str:
     if hunt.late_count.value:
         print(f"no time was left for {hunt.late_count.value} test modules")
     survived = sum(count > 0 for _, count in alive)
-    killed, unreached = len(mutants) - len(alive), len(alive) - survived
+    killed = len(mutants) - len(alive)
+    unreached = len(alive) - survived
     return f"{killed} killed, {survived} survived, {unreached} not reached"
 
 

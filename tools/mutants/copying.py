@@ -30,7 +30,9 @@ def with_switches(source: bytes, mutants: dict[int, Mutant]) -> str:
         def visit(self, node: ast.AST) -> ast.AST:
             if (number := numbers.get(place_of(node))) is None:
                 return self.generic_visit(node)
-            new, old, is_on = mutants[number].code, ast.unparse(node), f"_is_on({number})"
+            new = mutants[number].code
+            old = ast.unparse(node)
+            is_on = f"_is_on({number})"
             if isinstance(node, ast.expr):
                 return ast.parse(f"({new}) if {is_on} else ({old})", mode="eval").body
             return ast.parse(f"if {is_on}: {new}\nelse: {old}").body[0]

@@ -69,7 +69,8 @@ def changed_lines(root: Path, since: str) -> list[tuple[str, int]]:
     """Return the lines of the package that the working tree has added or changed since a commit."""
     options = ["--unified=0", "--find-renames", "--no-prefix", "--no-color", "--no-ext-diff"]
     diff = subprocess.check_output(["git", "diff", *options, since, "--", "etcdpy/*.py"], cwd=root)
-    lines, path = [], ""
+    lines = []
+    path = ""
     for text in diff.decode().split("\n"):
         if text.startswith("+++ "):
             path = text.removeprefix("+++ ")

@@ -61,7 +61,8 @@ def run(
     timeouts_s: dict[pytest.Item, float], count: int, on: Collection[int], *, has_processes: bool
 ) -> tuple[list[Test], Stop | None]:
     """Run tests with some of `count` mutants on, and return those before the first that stops."""
-    items, passed = list(timeouts_s), []
+    items = list(timeouts_s)
+    passed = []
     reader, writer = FORK.Pipe(duplex=False)
     with switches(count, on) as variables, reader:
         child = FORK.Process(
@@ -97,7 +98,9 @@ class _Child:
     """The fork, and its pytest plugin. It never exits, or its descendants could not be found."""
 
     def __init__(self, writer: Connection, count: int, has_processes: bool) -> None:
-        self._writer, self._count, self._has_processes = writer, count, has_processes
+        self._writer = writer
+        self._count = count
+        self._has_processes = has_processes
         self._in_fixtures: frozenset[int] = frozenset()
 
     def run(self, items: Sequence[pytest.Item], variables: dict[str, str]) -> None:

@@ -62,8 +62,11 @@ class Hunt:
     ) -> None:
         """`options` are those of pytest."""
         self._options = options
-        self._mutants, self._jobs, self._end_s = mutants, jobs, end_s
-        self._grace_s, self._is_quick = grace_s, is_quick
+        self._mutants = mutants
+        self._jobs = jobs
+        self._end_s = end_s
+        self._grace_s = grace_s
+        self._is_quick = is_quick
         self.is_killed = FORK.Array("b", len(mutants))
         self.passed_counts = FORK.Array("i", len(mutants))  # of the tests that reach each mutant
         self.late_count = FORK.Value("i")  # of the modules for which no time was left
@@ -120,7 +123,8 @@ class Hunt:
             raise RuntimeError("a worker has failed")
 
     def _try_module(self, items: list[pytest.Item]) -> None:
-        is_deferred, positions = self._is_deferred, self._positions
+        is_deferred = self._is_deferred
+        positions = self._positions
         items = [one for one in items if is_deferred[positions[one]] == self._has_processes]
         if not items or self._is_late():
             return
@@ -152,7 +156,8 @@ class Hunt:
 
     def _survey(self, items: list[pytest.Item]) -> list[Test]:
         """Return the tests that pass without mutants, and defer those that start a process."""
-        tests, count = [], len(self._mutants)
+        tests = []
+        count = len(self._mutants)
         while items:
             timeouts_s = dict.fromkeys(items, _TIMEOUT_S)
             passed, stop = forking.run(timeouts_s, count, (), has_processes=self._has_processes)

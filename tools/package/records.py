@@ -37,7 +37,8 @@ def lock_pip(report: str) -> None:
     """Print the lock of the wheels in a report of `pip install`."""
     lines = []
     for item in json.loads(Path(report).read_text())["install"]:
-        metadata, source = item["metadata"], item["download_info"]
+        metadata = item["metadata"]
+        source = item["download_info"]
         digest = source["archive_info"]["hashes"]["sha256"]
         lines.append(f"{metadata['name'].lower()}=={metadata['version']} --hash=sha256:{digest}")
     print(_HEADER, *sorted(lines), sep="\n")
@@ -55,7 +56,8 @@ def _reject_gpl(package: str, texts: Path) -> None:
 
 def copy_licences(conda: str, tools: str, tree: str, embedded: str) -> None:
     """Collect the licence of each bundled package. Exits if one has none, or has a GPL."""
-    python, target = Path(tree, "python"), Path(tree, "share/licenses")
+    python = Path(tree, "python")
+    target = Path(tree, "share/licenses")
     shipped = {str(path.relative_to(python)) for path in python.glob("*/*")}
     bundled = [record for record in _read_conda(conda) if shipped & set(record["files"])]
     for record in bundled + _read_conda(embedded):

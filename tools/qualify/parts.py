@@ -5,7 +5,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 #: The first and the last of `VERSIONS` in the Makefile.
-OLDEST, NEWEST = "3.11", "3.14"
+OLDEST = "3.11"
+NEWEST = "3.14"
 #: The limit for the sum of the stages' budgets, on two cores.
 TOTAL_MINUTES_MAX = 360
 #: How long a campaign starts new rounds. The rest of its budget is for the last round.

@@ -25,7 +25,8 @@ class _Run:
 
     def __init__(self, part: Part, root: Path, path: Path, environment: Mapping[str, str]) -> None:
         self.part = part
-        self._log, self._report = path.with_suffix(".log"), path.with_suffix(".xml")
+        self._log = path.with_suffix(".log")
+        self._report = path.with_suffix(".xml")
         path.parent.mkdir(parents=True, exist_ok=True)
         self._report.unlink(missing_ok=True)
         self._started_s = time.monotonic()
@@ -42,7 +43,8 @@ class _Run:
 
     def maybe_finish(self, commit: str) -> Result | None:
         """Return the result, if the command has exited or has used up its budget."""
-        status, budget_s = self._process.poll(), self.part.minutes * 60
+        status = self._process.poll()
+        budget_s = self.part.minutes * 60
         duration_s = time.monotonic() - self._started_s
         if status is None and duration_s <= budget_s:
             return None
@@ -83,7 +85,8 @@ class _Run:
         skips = [skip.get("message", "") for case in cases for skip in case.iter("skipped")]
         unlisted = [text for text in skips if not any(known in text for known in self.part.skips)]
         failed = [case for case in cases if {"failure", "error"} & {child.tag for child in case}]
-        count, problem = len(cases) - len(skips), ""
+        count = len(cases) - len(skips)
+        problem = ""
         if failed:
             problem = f"{len(failed)} failed, first {failed[0].get('name')}"
         elif unlisted:
