@@ -72,7 +72,8 @@ def measure(plan: Plan) -> Iterator[Sample]:
     for case in CASES:
         if plan.selects(case.name):
             with tempfile.TemporaryDirectory(dir=plan.directory) as place:
-                rounds, seconds = plan.rounds, plan.seconds / 2
+                rounds = plan.rounds
+                seconds = plan.seconds / 2
                 yield from measure_case(case, plan.contenders, Path(place), rounds, seconds)
 
 
@@ -103,7 +104,8 @@ def _start(
     stack: contextlib.ExitStack, case: Case, contender: Contender, directory: Path, files: Files
 ) -> Sequence[Member]:
     """Return the members, beginning with the one that gets the requests."""
-    kind, directory = contender.kind, directory / contender.name
+    kind = contender.kind
+    directory = directory / contender.name
     if case.is_follower:
         cluster = stack.enter_context(Cluster(kind, directory, 3))
         for one in cluster.members:
@@ -120,7 +122,8 @@ def _start(
 def _prepare(case: Case, contender: Contender, member: Member, files: Files) -> Callable[[], bytes]:
     """Write the key, and return a function that sends the request and returns the response."""
     member.request("PUT", _PATH, {"value": _VALUE})
-    headers, tls = _HEADERS, files.context() if case.alpn else None
+    headers = _HEADERS
+    tls = files.context() if case.alpn else None
     if case.has_password:
         enable_v2_auth(member)
         headers = {**headers, "authorization": f"Basic {b64encode(LOGIN.encode()).decode()}"}
@@ -132,7 +135,8 @@ def _prepare(case: Case, contender: Contender, member: Member, files: Files) -> 
 
 
 def _repeat(call: Callable[[], bytes], seconds: float) -> int:
-    count, end_s = 0, time.monotonic() + seconds
+    count = 0
+    end_s = time.monotonic() + seconds
     while not count or time.monotonic() < end_s:
         body = call()
         require(_VALUE.encode() in body, body)
@@ -148,7 +152,8 @@ def _call_http1(
 
 
 def _call_http2(port: int, tls: ssl.SSLContext, headers: dict[str, str], request: Request) -> bytes:
-    connection, body = h2.connection.H2Connection(), b""
+    connection = h2.connection.H2Connection()
+    body = b""
     connection.initiate_connection()
     target = {":method": request.method, ":scheme": "https", ":path": request.path}
     fields = {**target, ":authority": "127.0.0.1", **headers}

@@ -40,7 +40,8 @@ def _show_fixture() -> None:
     for _ in range(REPEATS + 1):
         with Etcd() as etcd:
             if ended:
-                wall_s, cpu_s = time.perf_counter() - ended[0], time.process_time() - ended[1]
+                wall_s = time.perf_counter() - ended[0]
+                cpu_s = time.process_time() - ended[1]
                 show("empty store for the next test", "ms", wall_s)
                 show("empty store for the next test", "cpu ms", cpu_s)
             etcd.client.put("/a", "1")

@@ -12,7 +12,8 @@ from benchmarks.summary import is_rate, marked
 
 #: The least share by which etcd's median must be better. A single sample has no range that shows
 #: its noise, so it needs more.
-MARGIN, SINGLE_MARGIN = 0.10, 0.25
+MARGIN = 0.10
+SINGLE_MARGIN = 0.25
 _GENERATOR_UNIT = "us each"
 #: The latency of another client belongs to the workload during which it was measured.
 _PROBE = re.compile(r"[,:] ([\w ]*probe)$")

@@ -72,15 +72,18 @@ def measure(plan: Plan) -> Iterator[Sample]:
 
 def start(stack: contextlib.ExitStack, contender: Contender, size: int, place: Path) -> FindLeader:
     """Start `size` members in this process's session. They are killed when `stack` closes."""
-    kind, directory = contender.kind, place / contender.name
+    kind = contender.kind
+    directory = place / contender.name
     if size == 1:
         member = stack.enter_context(UsualMember(kind, directory))
-        member.sources, member.has_own_session = contender.sources, False
+        member.sources = contender.sources
+        member.has_own_session = False
         member.start()
         return lambda: member
     cluster = stack.enter_context(Cluster(kind, directory, size))
     for one in cluster.members:
-        one.sources, one.has_own_session = contender.sources, False
+        one.sources = contender.sources
+        one.has_own_session = False
     return cluster.start().leader
 
 
@@ -101,7 +104,8 @@ def _measure_case(plan: Plan, case: Case, servers: Mapping[str, FindLeader]) -> 
     with busy_programs(case.busy_count):
         for _ in range(plan.rounds):
             for name, find_leader in servers.items():
-                url, clients = find_leader().client_url, case.client_count
+                url = find_leader().client_url
+                clients = case.client_count
                 load = wrk.run(url, clients, plan.seconds, case.requests, has_own_session=True)
                 loads[name].append(load)
     for name, found in loads.items():

@@ -24,7 +24,8 @@ FULL = "--rounds 3 --seconds 1"
 QUICK = "--quick --rounds 1 --seconds 1 --keys 2000 --watchers 200 --failovers 1"
 #: A group is stopped after this multiple of its estimate and this much more, so that a hang
 #: cannot block the run.  The extra time is for building load generators.
-ESTIMATES_MAX, EXTRA_S = 2, 120
+ESTIMATES_MAX = 2
+EXTRA_S = 120
 STOP_S_MAX = 30
 
 

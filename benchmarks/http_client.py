@@ -79,7 +79,8 @@ class HttpClient:
 
 def _join_chunks(data: bytes) -> tuple[bytes, bytes]:
     """Return the content of the complete chunks before the final one, and the remaining bytes."""
-    parts, at = [], 0
+    parts = []
+    at = 0
     while (line_end := data.find(b"\r\n", at)) >= 0:
         size = int(data[at:line_end], 16)
         end = line_end + 2 + size

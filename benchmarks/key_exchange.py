@@ -25,7 +25,8 @@ def find_preferred() -> str:
     client = ssl.create_default_context().wrap_bio(ssl.MemoryBIO(), output, server_hostname="x")
     with contextlib.suppress(ssl.SSLWantReadError):
         client.do_handshake()
-    hello, at = output.read(), _RANDOM_END
+    hello = output.read()
+    at = _RANDOM_END
 
     def number(at: int, size: int = 2) -> int:
         return int.from_bytes(hello[at : at + size])

@@ -20,7 +20,8 @@ DEADLINE_S = 300.0
 SLOW_READERS = 10
 EXPIRING_KEYS = 100_000
 #: For that many keys, and longer than it takes to write them.
-TTL_S, TTL_MIN_S = 30, 5
+TTL_S = 30
+TTL_MIN_S = 5
 CONNECTIONS = 64
 LAST_CHUNK = b"0\r\n\r\n"
 

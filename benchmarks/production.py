@@ -40,13 +40,15 @@ CASES = (
     Case("PUT, 1 kept connection", _PUT, 1),
     Case("PUT, 16 kept connections", _PUT, 16),
 )
-AT_REST, ETCDCTL = "A member at rest", "`etcdctl get`"
+AT_REST = "A member at rest"
+ETCDCTL = "`etcdctl get`"
 #: A round at rest lasts this many times as long, because CPU time is counted in steps of 10 ms.
 REST_FACTOR = 3
 #: wrk does not count the requests that are in flight at its end. With many passwords to check,
 #: these are almost a second of etcd's work, so its rounds last this many times as long.
 BACKLOG_FACTOR = 5
-_QUIET_S, _QUIET_CPU_US = 0.1, 25_000
+_QUIET_S = 0.1
+_QUIET_CPU_US = 25_000
 _KEY = "/v2/keys/bench/get"  # as in lua/requests.lua
 _WRITE = ("-XPUT", f"-dvalue={VALUE}")
 
@@ -61,7 +63,8 @@ class Machine(Member):
 
     def __init__(self, contender: Contender, top: Path, host: str, hosts: Sequence[str]) -> None:
         super().__init__(contender.kind, top, name=host, data_dir=top / "prod" / host / "data")
-        self.sources, self._hosts = contender.sources, hosts
+        self.sources = contender.sources
+        self._hosts = hosts
 
     @property
     def client_url(self) -> str:
@@ -189,7 +192,8 @@ class InitCluster(contextlib.ExitStack):
         return rate
 
     def _run_curl(self, member: Machine, case: Case, seconds: int) -> float:
-        count, began_s = 0, time.monotonic()
+        count = 0
+        began_s = time.monotonic()
         while time.monotonic() < began_s + seconds:
             body = member.curl(_KEY, *self._login, *(_WRITE if case.requests is _PUT else ()))
             require(VALUE in body, body)
@@ -212,7 +216,8 @@ class InitCluster(contextlib.ExitStack):
 
     def etcdctl_ms(self) -> float:
         """Return the time from the start of `etcdctl get` to its exit."""
-        member, began_s = self.follower(), time.monotonic()
+        member = self.follower()
+        began_s = time.monotonic()
         output = member.etcdctl(*self._login, "get", "key")
         require(VALUE in output, output)
         return (time.monotonic() - began_s) * 1000

@@ -23,7 +23,8 @@ PRODUCTION_COSTS: Selection = {
     (_AT_REST, "cpu ms a second"): production.AT_REST,
     **_production(production.ETCDCTL, "ms"),
 }
-_BUSY, _PACED = ("req/s", "cpu us each", "p99 ms"), ("cpu us each", "p50 ms", "p99 ms")
+_BUSY = ("req/s", "cpu us each", "p99 ms")
+_PACED = ("cpu us each", "p50 ms", "p99 ms")
 KUBERNETES: Selection = {
     (f"Kubernetes, {mode}, {size}", unit): f"{mode.capitalize()}, {size}"
     for mode, units in (("busy", _BUSY), ("paced", _PACED))
@@ -53,7 +54,8 @@ V3: Selection = {
     ("v3 KeepAlive by Go's client, 64 conn", "req/s"): "`KeepAliveOnce`, 64 Go clients",
     (f"{_EVENTS}, 100 conn", "req/s"): "Events for 1,000 watchers, 100 Go clients",
 }
-_V2_KEYS, _V3_KEYS = "50,000 keys", "1,000,000 v3 keys"
+_V2_KEYS = "50,000 keys"
+_V3_KEYS = "1,000,000 v3 keys"
 STORES: Selection = {
     ("start of an empty member", "s to ready"): "No keys: start",
     (f"{_V2_KEYS}: restart", "s to ready"): "50,000 v2 keys: restart",

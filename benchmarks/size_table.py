@@ -37,7 +37,8 @@ ROWS = {
     ("repair, HashKV on both", "s"): "HashKV, s",
     ("repair, HashKV on both", _PAUSE): "HashKV: longest pause, ms",
 }
-COMPILED_TITLE, PURE_TITLE = "Compiled", "Pure Python"
+COMPILED_TITLE = "Compiled"
+PURE_TITLE = "Pure Python"
 _SERVERS = (COMPILED_TITLE, PURE_TITLE, "etcd")
 
 

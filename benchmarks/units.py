@@ -94,11 +94,13 @@ def _measure_requests(
 
 def _measure_watches(name: str, server: Member, writer: Member, stand: Stand) -> Iterator[Sample]:
     print(f"  watches at the {name}, {server.kind}", file=sys.stderr, flush=True)
-    count, kind = stand.watchers, server.kind
+    count = stand.watchers
+    kind = server.kind
     writer.request("PUT", watchers.KEY, {"value": "0"})
     for member in stand.cluster.members:  # or the new watches could get an earlier write
         member.request("GET", f"{watchers.KEY}?quorum=true")
-    before_us, before = cpu_us(server), pss_bytes(server.pid)
+    before_us = cpu_us(server)
+    before = pss_bytes(server.pid)
     with contextlib.closing(watchers.Crowd(server, count)) as crowd:
         yield Sample(
             f"a watch opened, at the {name}", _UNIT, kind, (cpu_us(server) - before_us) / count

@@ -28,11 +28,13 @@ DEADLINE_S = 10
 #: More data than this would take a cluster on two cores many seconds to replicate.
 WRITTEN_BYTES_MAX = 100_000_000
 #: Of all clients. On HTTP/1 each call needs a connection, and a process often has 1,024 files.
-GRPC_BURST_MAX, HTTP1_BURST_MAX = 4000, 400
+GRPC_BURST_MAX = 4000
+HTTP1_BURST_MAX = 400
 
 REQUESTS = {"get": 2, "list": 7, "put": 5, "txn": 2, "watch": 2, "lock": 1, "renewal": 1}
 #: With a congested link, a crowd or a stop, so many cases have one of these in its largest size.
-BULK_SHARE, BULK_REQUESTS = 0.8, {"put": 4, "list": 1, "get": 1}
+BULK_SHARE = 0.8
+BULK_REQUESTS = {"put": 4, "list": 1, "get": 1}
 #: The keys that a list or a Txn returns, or the bytes of a value.
 SIZES = {
     "get": {SMALL_BYTES: 1, 40_000: 1, 1_000_000: 1},
@@ -107,7 +109,8 @@ class Case:
     crowd_s: int = 0
 
     def __str__(self) -> str:
-        keys, value = f"{self.size:,} keys", f"{self.size:,} bytes"
+        keys = f"{self.size:,} keys"
+        value = f"{self.size:,} bytes"
         request = {
             "list": f"list of {keys}",
             "txn": "compare-and-swap" if "v2" in self.way else f"Txn of a put and {keys}",
@@ -152,7 +155,10 @@ def draw(seed: int, number: int) -> Case:
 
     # The setups rotate, so that even a short run has all four.
     rotation = seed + number // CASES_PER_SETUP
-    way, clients, beside, stop_s = pick(WAYS), pick(CLIENTS), pick(BESIDE), pick(STOPS_S)
+    way = pick(WAYS)
+    clients = pick(CLIENTS)
+    beside = pick(BESIDE)
+    stop_s = pick(STOPS_S)
     link = pick(PROXY_LINKS if way == "gRPC proxy" else LINKS)
     crowd = pick(CROWDS) if beside.startswith("crowd") else 0
     is_congested = link == "congested" or crowd > 0
@@ -214,7 +220,8 @@ def _link_s(case: Case) -> float:
 def _count_calls(case: Case, target_s: float) -> int:
     """Return how many calls of each client take about `target_s`, by a rough cost model."""
     is_write = case.request not in ("get", "list", "renewal")
-    is_grpc, steps = "gRPC" in case.way, 2 if case.request in ("watch", "lock") else 1
+    is_grpc = "gRPC" in case.way
+    steps = 2 if case.request in ("watch", "lock") else 1
     byte_s = 2e-8 if case.request in ("put", "watch") else 4e-9 if is_grpc else 1e-8
     cpu_s = (0.0002 * steps**2 + _size_bytes(case) * byte_s) * (1 if case.way == "gRPC" else 2)
     wait_s = steps * (case.round_trip_ms / 1000 + (0.003 if is_write else 0.0005))

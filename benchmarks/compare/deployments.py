@@ -120,7 +120,9 @@ class Deployment:
 
     def close(self) -> None:
         self._stack.close()
-        self._setup, self._members, self._proxies = None, [], {}
+        self._setup = None
+        self._members = []
+        self._proxies = {}
 
     def _measure(self, case: Case, limit_s: float) -> Run:
         member = self._members[0]
@@ -138,10 +140,13 @@ class Deployment:
         for server in (*self._members, entry):
             if server.has_died:
                 raise ServerError(f"{server.name} has exited\n{server.log_tail(10)}")
-        figures, peaks = result["figures"], [server.peak_bytes() for server in measured]
-        errors, first_error = figures.get("errors", 0), result["error"]
+        figures = result["figures"]
+        peaks = [server.peak_bytes() for server in measured]
+        errors = figures.get("errors", 0)
+        first_error = result["error"]
         if case.setup.is_limited and max(peaks) > LIMIT_BYTES:
-            errors, first_error = errors + 1, first_error or "a server exceeded its memory limit"
+            errors = errors + 1
+            first_error = first_error or "a server exceeded its memory limit"
         return Run(figures["seconds"], sum(peaks), errors, first_error, "unfinished" in figures)
 
     def _client(self, role: str, servers: list[Server], *options: str) -> Client:
@@ -209,7 +214,8 @@ class Deployment:
                 if leader in ids:
                     if (leader == ids[0]) == is_first:
                         return True
-                    path, body = "transfer-leadership", {"targetID": ids[0 if is_first else 1]}
+                    path = "transfer-leadership"
+                    body = {"targetID": ids[0 if is_first else 1]}
                     self._members[ids.index(leader)].call(f"/v3/maintenance/{path}", body, token)
             return False
 
@@ -219,13 +225,15 @@ class Deployment:
         round_trip_ms = case.round_trip_ms if case.link == "far proxy" else 0
         if (case.way, round_trip_ms) in self._proxies:
             return self._proxies[case.way, round_trip_ms]
-        member, proxy = self._members[0], self._server("proxy", case.setup)
+        member = self._members[0]
+        proxy = self._server("proxy", case.setup)
         if case.way == "v2 proxy":
             trust = "--trusted-ca-file"
             proxy.words = ["--proxy=on", f"--listen-client-urls={proxy.client_url}"]
             proxy.words += [f"--initial-cluster={member.name}={member.peer_url}"]
         else:
-            trust, url = "--cacert", member.client_url
+            trust = "--cacert"
+            url = member.client_url
             if round_trip_ms:
                 link = self._client("link", [member], f"-round-trip={round_trip_ms}ms")
                 port = self._stack.enter_context(link).read(PREPARE_DEADLINE_S)["port"]

@@ -9,7 +9,8 @@ RATIO_MAX = 1.25
 #: A smaller difference is within the noise of a busy machine, whatever the ratio.
 DIFFERENCE_MIN_S = 0.15
 #: A suspect case is reported after `ROUNDS_MIN` rounds if it is clear, else after `ROUNDS_MAX`.
-ROUNDS_MIN, ROUNDS_MAX = 3, 7
+ROUNDS_MIN = 3
+ROUNDS_MAX = 7
 CLEAR_RATIO = 2.0
 #: A run is stopped after this time. The candidate's is stopped sooner once it is clearly slower.
 RUN_MAX_S = 15.0

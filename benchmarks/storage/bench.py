@@ -16,7 +16,8 @@ from benchmarks.units import cpu_us
 from benchmarks.v3.pauses import PauseProbe
 from tests.harness.process import Kind, Member
 
-MB, GB = 10**6, 10**9
+MB = 10**6
+GB = 10**9
 #: The value that kubeadm sets.
 SNAPSHOT_COUNT = 10_000
 #: Each round on a large store takes seconds, so `--rounds` can only lower this number.
@@ -95,10 +96,12 @@ class Bench:
 
         All but the time and the rates include the background work that follows the block.
         """
-        step, kind = Step(), server.kind
+        step = Step()
+        kind = server.kind
         server.reset_peak()
         with self.probed(case, server):
-            began_s, before_us = time.perf_counter(), cpu_us(server)
+            began_s = time.perf_counter()
+            before_us = cpu_us(server)
             yield step
             took_s = time.perf_counter() - began_s
             self.record(case, "s", kind, took_s)

@@ -13,7 +13,8 @@ from etcdpy.pb.requests import PutRequest
 from etcdpy.pb.txn import TxnRequest
 from tests.harness.process import Member
 
-PREFIX, END = b"/registry/", b"/registry0"
+PREFIX = b"/registry/"
+END = b"/registry0"
 NAMESPACES = 10
 MEAN_BYTES = 11_000
 SMALL_VALUE = b"v" * 100

@@ -71,7 +71,9 @@ def hash_kv(member: Member) -> int:
 
 def back_up(member: Member, file: BinaryIO | None = None) -> int:
     """Stream a backup as `snapshot save` does, verify its SHA-256 and return its size."""
-    digest, tail, size_bytes = hashlib.sha256(), b"", 0
+    digest = hashlib.sha256()
+    tail = b""
+    size_bytes = 0
     with BlockingClient([member.client_url]) as client:
         for response in responses(client, "Maintenance/Snapshot", rpc.SnapshotRequest()):
             blob = rpc.SnapshotResponse.FromString(response).blob
@@ -131,7 +133,9 @@ def measure_restarts(
 
 def measure_command(bench: Bench, case: str, server: Server, words: list[str], place: Path) -> None:
     """Run a command in `place` with the server's environment; record its time and peak memory."""
-    began_s, highest_bytes, output = time.perf_counter(), 0, place / "output"
+    began_s = time.perf_counter()
+    highest_bytes = 0
+    output = place / "output"
     with (
         output.open("wb") as log,
         subprocess.Popen(

@@ -19,7 +19,8 @@ def measure(bench: Bench) -> None:
     size_bytes = bench.scaled(SIZE_BYTES)
     count = objects.count_for(size_bytes)
     with bench.directory() as place, SeaweedFS(place / "s3") as s3:
-        url, key = s3.url("restore"), key_flag(place)
+        url = s3.url("restore")
+        key = key_flag(place)
         with bench.started(Kind.ETCDPY, f"--backup-url={url}", key) as source:
             objects.load(source, objects.objects(range(count)))
             wait_for_checkpoints([source], DEADLINE_S)

@@ -20,7 +20,8 @@ def run(plan: Plan) -> Iterator[Sample]:
     """Yield the samples of the cases in `plan.storage`, and one of "errors" for each failure."""
     for name in plan.storage:
         print(f"{name}:", flush=True)
-        bench, began_s = Bench(plan), time.perf_counter()
+        bench = Bench(plan)
+        began_s = time.perf_counter()
         try:
             CASES[name](bench)
         except Exception:

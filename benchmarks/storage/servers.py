@@ -59,7 +59,8 @@ class Server(UsualMember):
         """Wait until no snapshot is in progress and nothing has been written for `quiet_s`."""
         end_s = time.monotonic() + DEADLINE_S
         while time.monotonic() < end_s:
-            before_bytes, before_us = self.written_bytes(), cpu_us(self)
+            before_bytes = self.written_bytes()
+            before_us = cpu_us(self)
             time.sleep(quiet_s)
             if not self.is_running:
                 raise ServerError(f"{self.name} has exited")

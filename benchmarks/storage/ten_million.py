@@ -27,11 +27,13 @@ KEYS = 10_000_000
 #: With a key of 51 bytes, a version adds 800 bytes to `dbSize`.
 VALUE_BYTES = 674
 #: The Kubernetes load verifies its own resources, so these keys belong to another one.
-PREFIX, END = b"/registry/configmaps/", b"/registry/configmaps0"
+PREFIX = b"/registry/configmaps/"
+END = b"/registry/configmaps0"
 #: For two members, with the history between two compactions.
 DISK_BYTES = 36 * GB
 #: At full size there is a compaction every five minutes, as in Kubernetes.
-LOAD_S, COMPACTIONS = 900, 3
+LOAD_S = 900
+COMPACTIONS = 3
 #: The load is busy for this share of the time after each compaction, and paced for the rest.
 BUSY_SHARE = 0.2
 #: Each page also counts the remaining keys, so a whole list would take etcd hours.
@@ -99,7 +101,8 @@ def _run_kubernetes(bench: Bench, case: str, server: Server) -> None:
     with bench.step(case, server), kubernetes.Generator([server]) as generator:
         generator.start()
         for mode, share in [*shares.items()] * COMPACTIONS:
-            name, seconds = f"{case}, {mode}", share * total_s / COMPACTIONS
+            name = f"{case}, {mode}"
+            seconds = share * total_s / COMPACTIONS
             with bench.probed(name, server):
                 rate = kubernetes.RATES[mode]
                 duration_us, times_us = generator.run(seconds, rate, compacts=mode == "busy")

@@ -20,14 +20,16 @@ from etcdpy.pb.requests import PutRequest, RangeRequest
 from etcdpy.pb.rpc_pb2 import LeaseKeepAliveRequest
 from tests.harness.process import Member
 
-KEY, LARGE_KEY = b"bench/key", b"bench/large"
+KEY = b"bench/key"
+LARGE_KEY = b"bench/large"
 PUT = PutRequest(KEY, b"v" * 256)
 LISTED_KEYS = 1_000
 LARGE_BYTES = 1_000_000
 LEASES = 10_000
 LEASE_S = 3600
 #: Clients where a call is small, and where it is large or a stream.
-MANY, FEW = 64, 16
+MANY = 64
+FEW = 16
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,7 +98,8 @@ def measure(members: Sequence[Member], case: Case, seconds: int, rounds: int) ->
     loads: list[list[Load]] = [[] for _ in members]
     for _ in range(rounds):
         for found, member in zip(loads, members, strict=True):
-            before_us, load_before_us = cpu_us(member), _loads_us()
+            before_us = cpu_us(member)
+            load_before_us = _loads_us()
             load = case.run(member.client_url, case.clients, seconds)
             took_us = cpu_us(member) - before_us
             found.append(load)

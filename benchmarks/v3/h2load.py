@@ -40,7 +40,8 @@ def stream(url: str, messages: Sequence[bytes], clients: int, calls: int) -> Loa
 
 def _run(url: str, messages: Sequence[bytes], clients: int, extent: list[str]) -> Load:
     with tempfile.TemporaryDirectory(dir=_MEMORY if _MEMORY.is_dir() else None) as place:
-        body, log = Path(place, "body"), Path(place, "log")
+        body = Path(place, "body")
+        log = Path(place, "log")
         body.write_bytes(b"".join(map(pack, messages)))
         words = ["h2load", "--clients", str(clients), *extent]
         words += ["--data", str(body), "--log-file", str(log)]
@@ -61,7 +62,9 @@ def parse(output: str, log: str, answers: int = 1) -> Load:
     if data is None or not log:
         raise ValueError(f"h2load said something else: {output}")
     numbers = list(map(int, log.split()))
-    begins_us, statuses, times_us = numbers[::3], numbers[1::3], numbers[2::3]
+    begins_us = numbers[::3]
+    statuses = numbers[1::3]
+    times_us = numbers[2::3]
     duration_us = begins_us[-1] + times_us[-1] - min(begins_us)
     answered = min(statuses.count(200), int(data[1]) // (_ANSWER_BYTES * answers))
     return Load.of(times_us, duration_us, len(times_us) - answered)

@@ -35,7 +35,8 @@ SPARE_WRITES = 1_000
 #: What is in use at most when nothing but the probes' key is left.
 SWEPT_BYTES = 10 * MIB
 _SNAPSHOT_INDEX = re.compile(r'saved snapshot(?: at index |","snapshot-index":)(\d+)')
-PREFIX, _END = b"fill/", b"fill0"
+PREFIX = b"fill/"
+_END = b"fill0"
 ALL = RangeRequest(PREFIX, _END)
 
 
