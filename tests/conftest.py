@@ -146,7 +146,8 @@ def _split_assert_rewriting(session: pytest.Session) -> None:
     """
     worker = getattr(session.config, "workerinput", None)
     if worker and session.config.args_source is pytest.Config.ArgsSource.TESTPATHS:
-        number, count = int(worker["workerid"].removeprefix("gw")), worker["workercount"]
+        number = int(worker["workerid"].removeprefix("gw"))
+        count = worker["workercount"]
         is_ignored = partial(session.config.hook.pytest_ignore_collect, config=session.config)
         paths = sorted(
             one for one in TESTS.rglob("test_*.py") if not is_ignored(collection_path=one)
@@ -198,7 +199,8 @@ def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, object, object
 @pytest.fixture
 def restored_logging() -> Iterator[None]:
     """Restore the logging configuration after a test that changes it."""
-    root, ours = logging.getLogger(), logging.getLogger("etcdpy")
+    root = logging.getLogger()
+    ours = logging.getLogger("etcdpy")
     before = (list(root.handlers), root.level, ours.level)
     yield
     for handler in root.handlers:

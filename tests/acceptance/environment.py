@@ -46,7 +46,8 @@ def python_with(directory: Path, *requirements: str) -> Path:
 
 def node_with(directory: Path, *requirements: str) -> str:
     """Install the requirements below `directory`, and return the node command."""
-    node, npm = shutil.which("node"), shutil.which("npm")
+    node = shutil.which("node")
+    npm = shutil.which("npm")
     if node is None or npm is None:
         pytest.skip("needs node and npm: apt-get install nodejs npm")
     command = [npm, "install", "--no-save", "--no-audit", "--no-fund", "--ignore-scripts"]

@@ -45,7 +45,8 @@ class ApiServer:
     def __init__(self, directory: Path, store_urls: Sequence[str], *flags: str) -> None:
         directory.mkdir()
         self._directory = directory
-        self._server, self._kubectl = program("kube-apiserver"), program("kubectl")
+        self._server = program("kube-apiserver")
+        self._kubectl = program("kubectl")
         self._flags = flags
         self._store_urls = store_urls
         self._log = directory / "log"
@@ -54,7 +55,8 @@ class ApiServer:
 
     def start(self) -> Self:
         """Start the server, and wait until it has created the default objects."""
-        key, tokens = self._directory / "key.pem", self._directory / "tokens.csv"
+        key = self._directory / "key.pem"
+        tokens = self._directory / "tokens.csv"
         write_key(key, ec.generate_private_key(ec.SECP256R1()))
         tokens.write_text(f"{TOKEN},admin,1,system:masters\n")
         options = {

@@ -47,14 +47,16 @@ class Node:
         self._times_s = times_s
         self.directory = directory
         self.log_path = directory / "patroni.log"
-        self._api_port, self._port = free_port(), free_port()
+        self._api_port = free_port()
+        self._port = free_port()
         self.database = Database(self._port)
         self._process: subprocess.Popen[bytes] | None = None
         directory.mkdir()
         (directory / "patroni.yml").write_text(yaml.safe_dump(self._configuration(dict(etcd))))
 
     def _configuration(self, etcd: dict[str, Any]) -> dict[str, Any]:
-        api, address = f"{LOOPBACK}:{self._api_port}", f"{LOOPBACK}:{self._port}"
+        api = f"{LOOPBACK}:{self._api_port}"
+        address = f"{LOOPBACK}:{self._port}"
         return {
             "scope": SCOPE,
             "name": self.name,

@@ -14,7 +14,8 @@ from tests.harness.proxy import Proxy
 from tests.harness.secure import Files, SecureMember
 
 #: A user with only the permissions that Patroni needs.
-USER, PASSWORD = "patroni", "secret"
+USER = "patroni"
+PASSWORD = "secret"
 
 
 @dataclass(frozen=True, slots=True)

@@ -119,7 +119,8 @@ def test_overlapping_puts_are_all_stored(
     files: Files,
     tmp_path_factory: pytest.TempPathFactory,
 ) -> None:
-    form, value = member.directory / "form", "v" * load.value_bytes
+    form = member.directory / "form"
+    value = "v" * load.value_bytes
     form.write_text(f"value={value}")
     first = member.request("PUT", "/v2/keys/k").json()["node"]
     with DistantLink(member.client_port, ROUND_TRIP_S) as link:

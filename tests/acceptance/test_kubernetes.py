@@ -63,9 +63,11 @@ class Workload:
         """List in pages during other writes; return the continue token of the second page."""
         with self._timed(f"{OBJECTS} objects read in pages"):
             page = await self.get(MAPS, limit=str(PAGE))
-            second, version = page["metadata"]["continue"], page["metadata"]["resourceVersion"]
+            second = page["metadata"]["continue"]
+            version = page["metadata"]["resourceVersion"]
             await self._make(OBJECTS)  # in no page, because all pages are from one revision
-            names, versions = [], {version}
+            names = []
+            versions = {version}
             while True:
                 names += [item["metadata"]["name"] for item in page["items"]]
                 versions.add(page["metadata"]["resourceVersion"])

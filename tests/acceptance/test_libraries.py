@@ -123,7 +123,8 @@ def test_an_http_client_writes_although_its_first_member_cannot_serve(
     name: str, state: Unready, servers: Mapping[Kind, Servers], tmp_path: Path
 ) -> None:
     """No fault is accepted here, so neither etcd nor the previous release can do better."""
-    members, path = servers[Kind.ETCDPY].with_unready(state), f"/v2/keys/{name}"
+    members = servers[Kind.ETCDPY].with_unready(state)
+    path = f"/v2/keys/{name}"
     assert HTTP_CLIENTS[name](members, path, tmp_path)
     assert members[1].request("GET", f"{path}?quorum=true").status == 200
 
@@ -133,7 +134,8 @@ def test_the_watcher_of_etcd3_py_resumes_behind_a_balancer_after_a_graceful_stop
 ) -> None:
     """On etcd, it dies of the error line that ends the watch."""
     library = next(one for one in LIBRARIES if one.name == "etcd3-py")
-    command, ours = library.command(tmp_path_factory.getbasetemp()), servers[Kind.ETCDPY]
+    command = library.command(tmp_path_factory.getbasetemp())
+    ours = servers[Kind.ETCDPY]
     ours.cluster.restart()
     first, second = ours.cluster.followers()
     with Links() as balancer, Trial(ours, command, library, PATIENCE_S) as trial:

@@ -60,7 +60,8 @@ def source(tmp_path: Path) -> Iterator[Member]:
 @pytest.fixture
 def target(source: Member, tmp_path: Path) -> Iterator[Member]:
     with Member(Kind.ETCDPY, tmp_path / "target") as member:
-        member.client_port, member.peer_port = source.client_port, source.peer_port
+        member.client_port = source.client_port
+        member.peer_port = source.peer_port
         yield member
 
 
@@ -105,7 +106,9 @@ class Load:
 
     async def run(self) -> float:
         """Write until stopped, and return the rate that was reached."""
-        places, number, began_s = asyncio.Semaphore(WRITES_IN_FLIGHT_MAX), 0, time.monotonic()
+        places = asyncio.Semaphore(WRITES_IN_FLIGHT_MAX)
+        number = 0
+        began_s = time.monotonic()
         async with (
             AsyncClient(self._url, timeout=scaled(60)) as client,
             asyncio.TaskGroup() as group,
@@ -120,7 +123,8 @@ class Load:
         return number / (time.monotonic() - began_s)
 
     async def _put(self, client: AsyncClient, number: int) -> None:
-        key, value = b"/load/%d" % (number % KEYS), (b"%d" % number).ljust(VALUE_BYTES)
+        key = b"/load/%d" % (number % KEYS)
+        value = (b"%d" % number).ljust(VALUE_BYTES)
         self.acknowledged[(await client.put(key, value)).revision] = key, value
 
     def wait_for(self, count: int) -> None:
@@ -142,7 +146,9 @@ def watch_until_end(url: str, revision: int, stop: Flag) -> list[Event]:
 
 
 def test_a_move_under_load_loses_nothing(source: Member, target: Member, took: Took) -> None:
-    url, load, stop = source.client_url, Load(source.client_url), Flag()
+    url = source.client_url
+    load = Load(source.client_url)
+    stop = Flag()
     with ThreadPoolExecutor() as threads, Client(url, timeout=scaled(60)) as client:
         try:
             watching = threads.submit(watch_until_end, url, 2, stop)

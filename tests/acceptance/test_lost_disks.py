@@ -63,7 +63,8 @@ async def lose_each_disk(server: ApiServer, cluster: HealingCluster, took) -> li
         following = asyncio.create_task(watch.follow(10**9, 10**9))
         writing = asyncio.create_task(writer.run())
         for member in cluster.members:
-            count, began_s = len(writer.created), loop.time()
+            count = len(writer.created)
+            began_s = loop.time()
             wipe(member)
             member.launch()
             await asyncio.to_thread(cluster.wait_for_voters, cluster.members, but=member.id)

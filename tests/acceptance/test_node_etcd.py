@@ -42,5 +42,6 @@ def test_every_call_has_the_same_result(
     ours, theirs = (outcome(command, kind, tmp_path) for kind in Kind)
     assert ours[-1] == "end"
     # The one intended difference: a 404 for an unknown path names the right ones.
-    plain, hinted = json.dumps(NOT_FOUND), json.dumps(NOT_FOUND_WITH_HINT)
+    plain = json.dumps(NOT_FOUND)
+    hinted = json.dumps(NOT_FOUND_WITH_HINT)
     assert ours == [line.replace(plain, hinted) for line in theirs]

@@ -94,7 +94,8 @@ def test_the_primary_stays_when_its_member_restarts_and_cannot_serve(
     with ExitStack() as stack:
         store = stack.enter_context(three(kind, tmp_path, links=True))
         pair = stack.enter_context(Pair(tmp_path, store.etcd, times_s))
-        cluster, primary = store.cluster, pair.primary
+        cluster = store.cluster
+        primary = pair.primary
         assert cluster is not None
 
         def wait_for_cycle() -> None:

@@ -54,7 +54,8 @@ class Proxied:
 
 def write_configuration(proxy: Proxied, member: SecureMember, directory: Path) -> Path:
     files = proxy.files
-    cert, key = files.server.cert.read_bytes(), files.server.key.read_bytes()
+    cert = files.server.cert.read_bytes()
+    key = files.server.key.read_bytes()
     (directory / "proxy.pem").write_bytes(cert)
     (directory / "proxy.key").write_bytes(key)
     (directory / "proxy-with-key.pem").write_bytes(cert + key)
@@ -125,7 +126,8 @@ def encode(text: str) -> str:
 
 
 def test_grpc(proxy: Proxied) -> None:
-    key, value = f"grpc/{proxy.name}".encode(), b"v" * 1_200_000
+    key = f"grpc/{proxy.name}".encode()
+    value = b"v" * 1_200_000
     credentials = grpc.ssl_channel_credentials(proxy.files.authority.path.read_bytes())
     options = [("grpc.enable_http_proxy", 0)]
     requests: SimpleQueue[bytes | None] = SimpleQueue()
@@ -150,7 +152,8 @@ def test_grpc(proxy: Proxied) -> None:
 
 
 def test_json_gateway(proxy: Proxied) -> None:
-    key, value = encode(f"json/{proxy.name}"), encode("v" * 1_200_000)
+    key = encode(f"json/{proxy.name}")
+    value = encode("v" * 1_200_000)
     with proxy.connect() as client:
         watch = client.open("POST", "/v3/watch", is_last=False)
         client.send(watch, json.dumps({"create_request": {"key": key}}).encode())

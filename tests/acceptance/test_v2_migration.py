@@ -128,7 +128,8 @@ class Clients:
         self.raised: list[str] = []  # the values whose write raised EtcdClusterIdChanged
         self.events: list[tuple[str, int]] = []
         self.watcher_exceptions = 0
-        self._producer, self._watcher = team.new_client(), team.new_client()
+        self._producer = team.new_client()
+        self._watcher = team.new_client()
         self._index = self._producer.write("/events", None, dir=True).modifiedIndex
         self.holder = etcd.Lock(team.new_client(), "job")
         self.waiter = etcd.Lock(team.new_client(), "job")

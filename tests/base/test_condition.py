@@ -24,7 +24,9 @@ def test_the_most_serious_part_counts_in_any_order() -> None:
 
 
 def test_listeners_hear_of_each_change_once() -> None:
-    condition, first, second = Condition(), [], []
+    condition = Condition()
+    first = []
+    second = []
     condition.subscribe(first.append)
     condition.subscribe(second.append)
     for _ in range(2):

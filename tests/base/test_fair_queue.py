@@ -32,7 +32,9 @@ def test_a_quiet_connection_passes_the_busy_ones_of_its_client():
 
 
 def test_a_client_with_one_costly_item_at_a_time_is_not_new_each_time():
-    turns, costs, served = FairQueue(), {"small": 1, "large": 100}, Counter()
+    turns = FairQueue()
+    costs = {"small": 1, "large": 100}
+    served = Counter()
     for _ in range(2000):
         turns.add("small", None, "small")
     for _ in range(1000):
@@ -43,7 +45,8 @@ def test_a_client_with_one_costly_item_at_a_time_is_not_new_each_time():
 
 
 def test_new_connections_do_not_starve_an_old_one():
-    turns, served = FairQueue(), Counter()
+    turns = FairQueue()
+    served = Counter()
     for _ in range(100):
         turns.add("client", "old", "old")
     for number in range(100):
@@ -54,7 +57,8 @@ def test_new_connections_do_not_starve_an_old_one():
 
 
 def test_short_first_turns_do_not_alternate_with_long_ones():
-    turns, costs = FairQueue(), {"long": 100, "short": 1}
+    turns = FairQueue()
+    costs = {"long": 100, "short": 1}
     for _ in range(100):
         turns.add("client", "busy", "long")
     serve(turns, 2, costs.get)

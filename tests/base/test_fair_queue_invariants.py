@@ -10,7 +10,8 @@ import pytest
 from etcdpy.base.fair_queue import FairQueue
 from tests.base.fairness import Fairness
 
-CLIENTS, CONNECTIONS = "abcd", range(3)
+CLIENTS = "abcd"
+CONNECTIONS = range(3)
 COST_MAX = 8
 
 
@@ -30,7 +31,8 @@ class Model:
         return sum(map(len, self.queues[client].values()))
 
     def add(self, client, connection):
-        item, before_s = (client, connection, len(self.arrivals_s)), monotonic()
+        item = (client, connection, len(self.arrivals_s))
+        before_s = monotonic()
         self.turns.add(client, connection, item, self.chance.random() < 0.7)
         self.arrivals_s[item] = before_s, monotonic()
         self.queues[client][connection].append(item)
@@ -64,7 +66,9 @@ class Model:
             assert not any(is_due(queue[0]) for queue in queues.values() if queue)
 
     def monitor(self):
-        before_s, waits, after_s = monotonic(), self.turns.list_waits(), monotonic()
+        before_s = monotonic()
+        waits = self.turns.list_waits()
+        after_s = monotonic()
         assert sorted(wait.client for wait in waits) == list(filter(self.count_of, CLIENTS))
         for client, count, longest_s in waits:
             first_s = min(self.arrivals_s[one[0]] for one in self.queues[client].values() if one)
@@ -72,10 +76,12 @@ class Model:
             assert before_s - first_s[1] <= longest_s <= after_s - first_s[0]
 
     def check(self, client, connection):
-        turns, counts = self.turns, {one: self.count_of(one) for one in CLIENTS}
+        turns = self.turns
+        counts = {one: self.count_of(one) for one in CLIENTS}
         waiting = [one for one in CLIENTS if counts[one]]
         assert len(turns) == sum(counts.values())
-        own, count = len(self.queues[client][connection]), counts[client]
+        own = len(self.queues[client][connection])
+        count = counts[client]
         self.of_clients.set_waiting(waiting)
         for one, queues in self.queues.items():
             self.of_connections[one].set_waiting([key for key in queues if queues[key]])
@@ -93,7 +99,8 @@ class Model:
 @pytest.mark.parametrize("seed", [1, 2])
 def test_order_counts_and_fairness_hold_while_clients_come_and_go(seed):
     model = Model(seed)
-    chance, turns = model.chance, model.turns
+    chance = model.chance
+    turns = model.turns
     keys = [(client, connection) for client in CLIENTS for connection in CONNECTIONS]
     steps = [model.serve, model.reject, model.sweep, model.monitor]
     for _ in range(30):
@@ -113,7 +120,8 @@ class Connection:
 
 
 def test_connections_that_have_left_are_forgotten_also_while_the_queue_is_busy():
-    turns, known = FairQueue(), weakref.WeakSet()
+    turns = FairQueue()
+    known = weakref.WeakSet()
     for _ in range(2000):
         connection = Connection()
         known.add(connection)

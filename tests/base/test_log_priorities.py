@@ -9,7 +9,8 @@ PRIORITIES = {50: 2, 40: 3, 30: 4, logs.NOTICE: 5, 20: 6, 10: 7}
 
 
 def test_each_level_has_its_priority(tmp_path, monkeypatch):
-    journal, other = tmp_path / "journal", tmp_path / "other"
+    journal = tmp_path / "journal"
+    other = tmp_path / "other"
     with journal.open("w") as first, other.open("w") as second:
         status = os.fstat(first.fileno())
         monkeypatch.setenv("JOURNAL_STREAM", f"{status.st_dev}:{status.st_ino}")

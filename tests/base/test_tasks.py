@@ -87,7 +87,8 @@ def test_work_that_resumes_or_is_cancelled_does_not_end_the_process() -> None:
 
 
 def test_a_dial_that_is_cancelled_as_its_handshake_ends_logs_nothing(tmp_path, caplog) -> None:
-    authority, server = Authority(tmp_path), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    authority = Authority(tmp_path)
+    server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     pair = authority.issue("server")
     server.load_cert_chain(pair.cert, pair.key)
     client = client_context(authority)
@@ -97,7 +98,8 @@ def test_a_dial_that_is_cancelled_as_its_handshake_ends_logs_nothing(tmp_path, c
             server.wrap_socket(end, server_side=True).close()
 
     async def cancel_after(iterations: int) -> None:
-        loop, (ours, theirs) = asyncio.get_running_loop(), socket.socketpair()
+        loop = asyncio.get_running_loop()
+        (ours, theirs) = socket.socketpair()
         responder = threading.Thread(target=respond, args=(theirs,))
         responder.start()
         with supervising(loop), ours:
@@ -121,7 +123,9 @@ def test_a_dial_that_is_cancelled_as_its_handshake_ends_logs_nothing(tmp_path, c
 
 def test_a_restarting_task_runs_until_it_returns() -> None:
     async def main() -> None:
-        loop, reported, starts_s = asyncio.get_running_loop(), [], []
+        loop = asyncio.get_running_loop()
+        reported = []
+        starts_s = []
         loop.set_exception_handler(lambda _, context: reported.append(context["message"]))
 
         async def work() -> None:

@@ -8,7 +8,9 @@ from tests.harness.virtual_time import run_virtual
 
 def test_each_action_has_its_interval_and_all_stop_together() -> None:
     async def main() -> None:
-        timers, often, seldom = Timers(), [], []
+        timers = Timers()
+        often = []
+        seldom = []
         timers.repeat(1.0, lambda: often.append(1))
         timers.repeat(4.0, lambda: seldom.append(1))
         await asyncio.sleep(8.5)
@@ -22,7 +24,8 @@ def test_each_action_has_its_interval_and_all_stop_together() -> None:
 
 def test_a_failing_action_keeps_running() -> None:
     async def main() -> None:
-        timers, calls = Timers(), []
+        timers = Timers()
+        calls = []
         problems: list[object] = []
         asyncio.get_running_loop().set_exception_handler(lambda _, found: problems.append(found))
 

@@ -14,7 +14,8 @@ from tests.harness.cluster import Cluster
 from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, wait_until
 
-EARLIER, LATER = "2025-01-01T00:00:00Z", "2999-01-01T00:00:00Z"
+EARLIER = "2025-01-01T00:00:00Z"
+LATER = "2999-01-01T00:00:00Z"
 
 
 def failover_run(*further_servers: str, build: str = PURE) -> Run:

@@ -38,7 +38,8 @@ def test_the_busy_programs_are_killed_after_an_error():
 
 @needs_wrk
 def test_each_traced_request_has_a_new_id_and_wrk_has_its_own_session():
-    ids, sessions = [], set()
+    ids = []
+    sessions = set()
 
     class Handler(BaseHTTPRequestHandler):
         protocol_version = "HTTP/1.1"

@@ -30,7 +30,8 @@ def by_package(functions: Counter[str]) -> dict[str, int]:
 
 def find_excess(recorded: dict[str, int], counted: dict[str, int]) -> str | None:
     """Return the totals and the packages that grew most, or None if the budget is kept."""
-    total, budget = sum(counted.values()), int(sum(recorded.values()) * MARGIN)
+    total = sum(counted.values())
+    budget = int(sum(recorded.values()) * MARGIN)
     if total <= budget:
         return None
     growth = Counter(counted)

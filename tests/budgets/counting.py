@@ -98,7 +98,8 @@ class Work:
             return count
 
         frame.f_trace = count  # Python 3.13 needs this before opcodes are enabled
-        frame.f_trace_opcodes, frame.f_trace_lines = True, False
+        frame.f_trace_opcodes = True
+        frame.f_trace_lines = False
         return count
 
 

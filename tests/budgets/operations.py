@@ -29,7 +29,8 @@ class Client:
     """A connection with a watch on all pods, as an API server has."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        self._reader, self._writer = reader, writer
+        self._reader = reader
+        self._writer = writer
         self._connection = ClientConnection("localhost", is_tls=True)
         self._revisions: dict[bytes, int] = {}
         self._watch = self._connection.begin("/etcdserverpb.Watch/Watch")
@@ -94,7 +95,8 @@ class V2Client:
     """An HTTP/1 connection."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        self._reader, self._writer = reader, writer
+        self._reader = reader
+        self._writer = writer
 
     async def call(self, method: bytes, query: bytes, work: Work) -> None:
         self._writer.write(raw_http.request(method, b"/v2/keys/small" + query, is_last=False))
@@ -158,7 +160,8 @@ async def _start_member(data_dir: Path, files: Files) -> int:
         trusted_ca_file=str(files.authority.path),
         client_cert_auth=True,
     )
-    tls, disk = member_startup.build_tls(config), MeasuredFiles()
+    tls = member_startup.build_tls(config)
+    disk = MeasuredFiles()
     listeners = member_startup.listen(config, ExitStack())
     opened = member_startup.open_data_dir(config, disk)
     state = await member_startup.recover(config, opened, listeners, tls)

@@ -96,7 +96,8 @@ def test_a_snapshot_and_a_live_migration(source: Member, target: Member, tmp_pat
 
 def test_a_value_that_is_too_large_for_a_form(target: Member, tmp_path: Path) -> None:
     put(target.start(), "/large", LARGE)
-    text, file = v2(target, "export", "/large"), save(Etcdctl(target), tmp_path)
+    text = v2(target, "export", "/large")
+    file = save(Etcdctl(target), tmp_path)
     for words in (("import", "-"), ("restore", "/large", "--from", file)):
         v2(target, "rm", "/large")
         v2(target, *words, stdin=text)
@@ -111,7 +112,8 @@ def test_a_backup_and_an_undo(tmp_path: Path) -> None:
         good = put(member, "/key", ALL_BYTES)
         accident = put(member, "/key", LOOKALIKE)
         words = ("restore", "/key", "--from", str(backup))
-        undo, ctl = (*words, f"--overwritten={accident}"), OurCtl(member)
+        undo = (*words, f"--overwritten={accident}")
+        ctl = OurCtl(member)
         wait_until(
             lambda: ctl.run(*undo, "--dry-run").code == 0, DEADLINE_S, "the shipped accident"
         )
@@ -135,7 +137,8 @@ def test_a_backup_and_an_undo(tmp_path: Path) -> None:
 @pytest.mark.parametrize("kind", [Kind.ETCDPY, Kind.ETCD])
 def test_without_the_raw_path_the_key_is_named(kind: Kind, source: Member, tmp_path: Path) -> None:
     put(source, "/old/key", ALL_BYTES)
-    text, file = v2(source, "export", "/old"), save(Etcdctl(source), tmp_path)
+    text = v2(source, "export", "/old")
+    file = save(Etcdctl(source), tmp_path)
     with Member(kind, tmp_path / "old") as old:
         if kind is Kind.ETCDPY:
             old.sources = unpack_release(WITHOUT_RAW)

@@ -92,7 +92,8 @@ def on_terminal(one: Member, until: str) -> str:
     """Return what a member writes to a terminal, up to `until`."""
     ours, theirs = pty.openpty()
     environment = one.environment() | {"TERM": "xterm", "NO_COLOR": ""}
-    text, deadline_s = "", time.monotonic() + DEADLINE_S
+    text = ""
+    deadline_s = time.monotonic() + DEADLINE_S
     with subprocess.Popen(one.arguments(), stderr=theirs, env=environment) as process:
         try:
             while not re.search(until, text):
@@ -273,7 +274,8 @@ def is_undecided(member: Member) -> bool:
 def test_the_examples_cluster_starts(tmp_path: Path, has_data: bool) -> None:
     block = EXAMPLE.partition("# --- A cluster of three")[2].partition("\n#\n# name:")[2]
     lines = re.sub("(?m)^# ", "", "name:" + block.partition("\n\n")[0]).splitlines(keepends=True)
-    own, shared = "".join(lines[:5]), "".join(lines[5:])
+    own = "".join(lines[:5])
+    shared = "".join(lines[5:])
     ports = {f"10.0.0.{n}:{port}": free_port() for n in "123" for port in (2379, 2380)}
     with ExitStack() as stack:
         members = []

@@ -266,7 +266,8 @@ def test_the_version_output_has_etcds_format(run: Run, started: list[Config]) ->
 def test_a_package_appends_what_it_bundles_to_the_version(
     run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    usual, record = run("--version").out, "Package: a\nBundled Python: 3.13.0\n"
+    usual = run("--version").out
+    record = "Package: a\nBundled Python: 3.13.0\n"
     (tmp_path / "etcdpy-package.txt").write_text(record)
     monkeypatch.setattr(sys, "prefix", str(tmp_path))
     assert run("--version").out == usual + record

@@ -37,7 +37,8 @@ def mutual(files):
 @pytest.fixture(scope="module")
 def secure(kind, files, mutual, tmp_path_factory):
     """A member that requires a client certificate and a user."""
-    directory, flags = tmp_path_factory.mktemp("secure"), [*files.flags(), "--bcrypt-cost=4"]
+    directory = tmp_path_factory.mktemp("secure")
+    flags = [*files.flags(), "--bcrypt-cost=4"]
     with SecureMember(kind, directory, *flags, tls=files.context()) as member:
         enable_auth(member.start().client_url, **mutual)
         yield member

@@ -49,7 +49,8 @@ def test_members_are_added_updated_and_removed(server, client):
 
 
 def test_roles_have_permissions_on_keys_prefixes_and_ranges(client, prefix):
-    auth, role = client.auth, prefix
+    auth = client.auth
+    role = prefix
     auth.add_role(role)
     with pytest.raises(etcdpy.AlreadyExistsError):
         auth.add_role(role)
@@ -92,10 +93,8 @@ def test_users_get_the_access_of_their_roles(launch, connect, tmp_path):
     auth.change_password("app", "other")
     assert not auth.status().is_enabled
     auth.enable()
-    root, app = (
-        connect(url, user="root", password="secret"),
-        connect(url, user="app", password="other"),
-    )
+    root = connect(url, user="root", password="secret")
+    app = connect(url, user="app", password="other")
     assert root.auth.status().is_enabled
     assert root.auth.get_user("app") == etcdpy.User("app", ("app",))
     with app.lock("/app/lock"):
@@ -114,7 +113,8 @@ def test_users_get_the_access_of_their_roles(launch, connect, tmp_path):
 
 
 def test_status_hash_and_defragment(server, client, prefix):
-    maintenance, revision = client.maintenance, client.put(prefix, "").revision
+    maintenance = client.maintenance
+    revision = client.put(prefix, "").revision
     status = maintenance.status(endpoint=server.client_url)
     assert (status.member_id, status.revision) == (client.members.list()[0].id, revision)
     assert status.is_leader
@@ -189,7 +189,8 @@ def test_a_damaged_snapshot_keeps_the_old_file(connect, tmp_path, is_aborted, te
 @pytest.mark.soak
 def test_move_leader_finds_the_leader_and_a_learner_is_promoted(kind, connect, tmp_path):
     with Cluster(kind, tmp_path, 2, "--strict-reconfig-check=false") as cluster:
-        leader, (follower,) = cluster.start().leader(), cluster.followers()
+        leader = cluster.start().leader()
+        (follower,) = cluster.followers()
         client = connect([follower.client_url, leader.client_url])
         target = client.maintenance.status(endpoint=follower.client_url).member_id
         with pytest.raises(etcdpy.RequestError, match="is not the leader"):

@@ -45,7 +45,8 @@ def test_a_thousand_leases_share_two_threads_and_one_connection(launch, connect)
     # A shared etcd would stall renewals for seconds while it expires a previous run's leases.
     client = connect(launch().start().client_url)
     client.get("a")
-    threads_count, descriptors_count = threading.active_count(), psutil.Process().num_fds()
+    threads_count = threading.active_count()
+    descriptors_count = psutil.Process().num_fds()
     lost = []
     leases = [client.lease(6, on_lost=lost.append) for _ in range(1000)]
     assert not leases[-1].wait_lost(8)
@@ -56,8 +57,10 @@ def test_a_thousand_leases_share_two_threads_and_one_connection(launch, connect)
 
 
 def test_only_a_lease_that_is_not_renewed_is_lost(client, prefix):
-    lost, blocker = SimpleQueue(), client.lease(600)
-    kept, revoked = client.lease(3), client.lease(3, on_lost=lambda one: lost.put(one.id))
+    lost = SimpleQueue()
+    blocker = client.lease(600)
+    kept = client.lease(3)
+    revoked = client.lease(3, on_lost=lambda one: lost.put(one.id))
     twin = client.attach_lease(kept.id)
     idle = client.lease(3, keep_alive=False, on_lost=lambda one: lost.put(one.id))
     client.put(prefix, "", lease=idle)
@@ -69,7 +72,8 @@ def test_only_a_lease_that_is_not_renewed_is_lost(client, prefix):
 
 def test_a_blocked_callback_delays_no_renewal(server):
     with etcdpy.Client(server.client_url) as client:
-        kept, outcome = client.lease(3), SimpleQueue()
+        kept = client.lease(3)
+        outcome = SimpleQueue()
         revoke(client, client.lease(3, on_lost=lambda _: outcome.put(kept.wait_lost(4))).id)
         assert outcome.get(timeout=DEADLINE_S) is False
 
@@ -85,7 +89,8 @@ def test_a_lease_is_lost_at_its_deadline_while_the_loop_is_stalled(server):
 
 
 def test_holder_and_waiter_learn_of_the_loss_while_the_server_hangs(launch, connect):
-    member, lost = launch().start(), threading.Event()
+    member = launch().start()
+    lost = threading.Event()
     client = connect(member.client_url)
     lock = client.lock("a", ttl=3, on_lost=lambda _: lost.set())
     lock.acquire()
@@ -104,7 +109,8 @@ def test_holder_and_waiter_learn_of_the_loss_while_the_server_hangs(launch, conn
 def test_a_waiter_survives_a_restart_and_a_compaction(launch, connect):
     member = launch().start()
     client = connect(member.client_url)
-    first, second = client.lock("a"), client.lock("a")
+    first = client.lock("a")
+    second = client.lock("a")
     first.acquire()
     waiting = in_background(second.acquire)
     wait_for_queue(client, "a", 2)
@@ -122,7 +128,8 @@ def test_holder_and_waiter_survive_the_loss_of_the_leader(kind, connect, tmp_pat
     with Cluster(kind, tmp_path, 3, steady=False) as cluster:
         leader = cluster.start().leader()
         client = connect([one.client_url for one in (leader, *cluster.followers())])
-        first, second = client.lock("a", ttl=15), client.lock("a", ttl=15)
+        first = client.lock("a", ttl=15)
+        second = client.lock("a", ttl=15)
         first.acquire()
         waiting = in_background(second.acquire)
         wait_for_queue(client, "a", 2)
@@ -184,7 +191,9 @@ class Holders:
     """The workers of a lock (one slot) or a semaphore, and what they have seen."""
 
     def __init__(self, name, slots_count, is_over):
-        self.name, self.slots_count, self.is_over = name, slots_count, is_over
+        self.name = name
+        self.slots_count = slots_count
+        self.is_over = is_over
         self.writes, self.deleted, self.excesses = [], set(), []
         self.current, self.all = {}, {}  # by token; `all` also has the calls of `on_lost`
 
@@ -207,7 +216,8 @@ class Holders:
         assert not self.excesses
         writes = sorted(self.writes, key=lambda write: write.revision)
         last = {write.token: write.revision for write in writes}
-        valid, peak = set(), 0
+        valid = set()
+        peak = 0
         for write in writes:  # a token is valid from its first guarded write to its last
             valid = {token for token in valid | {write.token} if last[token] >= write.revision}
             peak = max(peak, len(valid))
@@ -229,7 +239,8 @@ class Holders:
             holder = client.semaphore(self.name, self.slots_count, **options)
         with holder:
             token = holder.fencing_token
-            self.current[token], self.all[token] = holder, (holder, calls)
+            self.current[token] = holder
+            self.all[token] = (holder, calls)
             try:
                 self._check_beliefs()
                 self._write(client, holder)
@@ -247,7 +258,8 @@ class Holders:
             self.excesses.append(sorted(holders))
 
     def _write(self, client, holder):
-        token, key = holder.fencing_token, f"{self.name}-token"
+        token = holder.fencing_token
+        key = f"{self.name}-token"
         previous = int(found.value) if (found := client.get(key)) else 0
         requests = [etcdpy.Get.prefix(f"{self.name}/"), etcdpy.Put(key, str(token))]
         if result := client.txn(compare=[holder.guard], success=requests):

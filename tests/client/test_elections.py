@@ -8,7 +8,8 @@ from tests.harness.deadlines import DEADLINE_S
 
 
 def test_an_observer_sees_every_leader_and_value(client, prefix):
-    first, second = client.election(prefix), client.election(prefix)
+    first = client.election(prefix)
+    second = client.election(prefix)
     changes = first.observe(timeout=DEADLINE_S)
     assert first.leader() is next(changes) is None
     with first:

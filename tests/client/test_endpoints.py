@@ -160,7 +160,8 @@ def test_the_background_sync_continues_after_an_unexpected_error(server, connect
 @pytest.mark.soak
 def test_a_client_outlives_the_only_member_that_it_was_given(kind, connect, tmp_path):
     with Cluster(kind, tmp_path, 3, "--strict-reconfig-check=false").start() as cluster:
-        leader, (first, other) = cluster.leader(), cluster.followers()
+        leader = cluster.leader()
+        (first, other) = cluster.followers()
         client = connect(first.client_url, auto_sync_interval=0.05, timeout=DEADLINE_S)
         with client.watch("a") as watch:
             wait_until(lambda: len(client.endpoints) == 3, DEADLINE_S, "the first sync")

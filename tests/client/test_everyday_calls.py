@@ -34,7 +34,9 @@ def other(server):
 @pytest.fixture
 def lose_response(monkeypatch):
     """A function that makes the next transaction fail as if its connection had been lost."""
-    plans, run, run_async = [], Caller.run, AsyncCaller.run
+    plans = []
+    run = Caller.run
+    run_async = AsyncCaller.run
 
     def fail(meanwhile):
         meanwhile()
@@ -98,7 +100,8 @@ def test_concurrent_updates_are_each_applied_once(client, prefix):
 
 
 def test_update_starts_again_after_each_conflict_and_keeps_the_lease(client, other, prefix):
-    lease, seen = other.lease(60), []
+    lease = other.lease(60)
+    seen = []
     conflicts = [
         lambda: other.put(prefix, "1"),
         lambda: other.delete(prefix),
@@ -192,7 +195,8 @@ def test_a_read_has_a_revision_even_if_the_key_is_missing(client, prefix):
     missing = client.get_result(prefix + "b")
     assert (bool(missing), missing.kv, missing.revision) == (False, None, first)
     last = client.put(prefix + "a", "2").revision
-    found, past = client.get_result(prefix + "a"), client.get_result(prefix + "a", revision=first)
+    found = client.get_result(prefix + "a")
+    past = client.get_result(prefix + "a", revision=first)
     assert (found.kv.value, found.revision) == (b"2", last)
     assert (past.kv.value, past.revision) == (b"1", first)
     result = client.txn(success=[Get(prefix), Put(prefix, ""), etcdpy.Txn(success=[Get(prefix)])])
@@ -261,7 +265,9 @@ def test_wrong_arguments_say_what_to_do(client, prefix):
 
 @pytest.mark.soak
 def test_a_counter_has_each_acknowledged_update_once_across_crashes(kind, connect, tmp_path):
-    written, unknown, is_done = [], [], Event()
+    written = []
+    unknown = []
+    is_done = Event()
 
     def count(client):
         while not is_done.is_set():

@@ -163,7 +163,8 @@ def test_calls_and_watches_leave_a_failed_member(kind, connect, tmp_path, fault)
 
 def test_a_read_leaves_a_member_that_hangs_within_its_deadline(kind, connect, tmp_path):
     with Cluster(kind, tmp_path, 3, steady=False).start() as cluster:
-        leader, (follower, other) = cluster.leader(), cluster.followers()
+        leader = cluster.leader()
+        (follower, other) = cluster.followers()
         for first, victim in (
             (follower, follower),
             (other, leader),  # the client's member responds, but cannot confirm the read

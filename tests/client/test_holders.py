@@ -124,7 +124,8 @@ def test_only_the_winning_block_resigns_even_if_it_campaigns_in_another_task(ser
 
 
 def test_a_timeout_names_the_key_that_is_in_the_way(client, prefix, caplog):
-    holder, lock = client.lock(prefix), client.lock(prefix, timeout=0.02)
+    holder = client.lock(prefix)
+    lock = client.lock(prefix, timeout=0.02)
     holder.acquire()
     with pytest.raises(etcdpy.LockTimeoutError, match=f"held by another .*{holder.key.decode()}"):
         lock.acquire()
@@ -145,7 +146,8 @@ def test_a_timeout_names_the_key_that_is_in_the_way(client, prefix, caplog):
 
 
 def test_keys_attached_to_the_lease_end_with_the_acquisition(client, prefix):
-    lock, election = client.lock(f"{prefix}a", ttl=50), client.election(f"{prefix}b")
+    lock = client.lock(f"{prefix}a", ttl=50)
+    election = client.election(f"{prefix}b")
     with lock, election:
         election.campaign("a")
         client.put(f"{prefix}1", "", lease=lock.lease)

@@ -170,7 +170,8 @@ def test_an_ssl_context_is_obeyed_and_not_changed(secure, connect, files, tmp_pa
     distrusting.load_cert_chain(files.client.cert, files.client.key)
     with pytest.raises(etcdpy.UnavailableError, match="certificate"):
         get(distrusting)
-    distrusting.check_hostname, distrusting.verify_mode = False, ssl.CERT_NONE
+    distrusting.check_hostname = False
+    distrusting.verify_mode = ssl.CERT_NONE
     get(distrusting)
 
 
@@ -195,7 +196,8 @@ async def cancel_others():
 def test_background_work_continues_after_the_host_cancels_all_tasks(server, prefix):
     async def main():
         async with etcdpy.AsyncClient(server.client_url) as client, asyncio.timeout(DEADLINE_S):
-            changes, lost = asyncio.Queue(), asyncio.Queue()
+            changes = asyncio.Queue()
+            lost = asyncio.Queue()
             await client.view(prefix, on_change=lambda *_: changes.put_nowait(None))
             lease = await client.lease(60, on_lost=lost.put_nowait)
             for _ in range(2):  # before and after the workers have begun

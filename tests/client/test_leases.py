@@ -58,7 +58,8 @@ def test_a_failing_callback_is_logged_and_the_next_one_runs(client, caplog):
 
 
 def test_closing_the_client_leaves_the_lease_for_another_to_attach(server, connect, prefix):
-    first, second = connect(server.client_url), connect(server.client_url)
+    first = connect(server.client_url)
+    second = connect(server.client_url)
     lease = first.lease(600, on_lost=print)
     first.put(prefix, "", lease=lease)
     waiting = in_background(lease.wait_lost)
@@ -90,7 +91,8 @@ def test_wrong_arguments_are_named(client):
 
 def test_an_async_callback_is_awaited_and_can_close_the_client(server):
     async def main():
-        client, closed = etcdpy.AsyncClient(server.client_url), asyncio.Event()
+        client = etcdpy.AsyncClient(server.client_url)
+        closed = asyncio.Event()
 
         async def on_lost(_):
             await client.close()

@@ -50,7 +50,8 @@ def test_the_key_token_and_guard_belong_to_one_acquisition(client, name, prefix)
 
 
 def test_waiters_acquire_in_order_even_if_one_gives_up(client, name, holder):
-    locks, waits = [client.lock(name) for _ in range(3)], []
+    locks = [client.lock(name) for _ in range(3)]
+    waits = []
     for lock in locks:
         waits.append(in_background(lock.acquire))
         queue = wait_for_queue(client, name, len(waits) + 1)
@@ -84,7 +85,8 @@ def test_a_waiter_stops_waiting_when_its_lease_ends(client, name, holder):
 
 
 def test_a_failed_attempt_leaves_no_key_or_lease(client, name, holder):
-    leases, lock = set(client.list_leases()), client.lock(name, timeout=0.05)
+    leases = set(client.list_leases())
+    lock = client.lock(name, timeout=0.05)
     assert lock.acquire(blocking=False) is False
     with pytest.raises(etcdpy.LockTimeoutError, match=r"0\.05 s"), lock:
         pass
@@ -171,7 +173,8 @@ def test_leaving_the_block_reports_a_loss_but_hides_no_exception(client, name, d
 
 
 def test_threads_or_tasks_that_share_an_object_take_turns(client, name):
-    lock, tokens = client.lock(name), []
+    lock = client.lock(name)
+    tokens = []
 
     def work():
         for _ in range(3):
@@ -263,7 +266,8 @@ def test_wrong_arguments_are_named(client):
 @pytest.mark.needs("etcdctl")
 def test_the_real_etcdctl_shares_the_queue(server, client, name, recipe):
     command = [find_original("etcdctl"), f"--endpoints={server.client_url}", recipe, name]
-    first, third = client.lock(name), client.election(name)
+    first = client.lock(name)
+    third = client.election(name)
     first.acquire()
     with subprocess.Popen(command + ["go"] * (recipe == "elect"), stdout=subprocess.PIPE) as second:
         try:

@@ -60,7 +60,8 @@ def test_watches_stay_in_the_namespace(inner, client, prefix):
         client.put(prefix[:-1] + "1", "outside")
         inner.put("a", "1")
         inner.delete("a")
-        put, delete = everything.poll(DEADLINE_S), everything.poll(DEADLINE_S)
+        put = everything.poll(DEADLINE_S)
+        delete = everything.poll(DEADLINE_S)
         assert keys_of([put, delete, delete.prev_kv, one.poll(DEADLINE_S)]) == [b"a"] * 4
 
 

@@ -155,7 +155,8 @@ def test_comparisons_mean_what_they_say(client, prefix):
     created = client.put(prefix + "a", "l").revision
     modified = client.put(prefix + "a", "m").revision
     client.put(prefix + "b", "n")
-    key, missing = Key(prefix + "a"), Key(prefix + "missing")
+    key = Key(prefix + "a")
+    missing = Key(prefix + "missing")
     true = [
         *(key.value == "m", key.value != b"x", key.value < "n", key.value > "l"),
         *(key.version >= 2, key.version <= 2, 1 < key.version, key.lease == None),  # noqa: E711, SIM300

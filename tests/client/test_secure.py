@@ -25,7 +25,8 @@ def test_a_client_with_a_certificate_and_a_password_is_served(secure, connect, f
 
 
 def test_tls_mistakes_say_what_to_check(secure, connect, mutual, tmp_path):
-    url, other = secure.client_url, Authority(tmp_path, "other").path
+    url = secure.client_url
+    other = Authority(tmp_path, "other").path
     for client, advice in (
         (connect(url, **mutual | {"ca_file": other}), "Check ca_file="),
         (connect(url, ca_file=mutual["ca_file"]), "client certificate|cert_file="),

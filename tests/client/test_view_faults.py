@@ -80,7 +80,9 @@ def test_a_view_follows_a_cluster_whose_revision_went_back(launch, connect, writ
 
 
 def test_a_view_starts_again_after_a_compaction_between_two_pages(launch, connect, monkeypatch):
-    url, next_call, pages = launch().start().client_url, PagedRead.next_call, []
+    url = launch().start().client_url
+    next_call = PagedRead.next_call
+    pages = []
     with etcdpy.Client(url) as writer:
         for start in range(0, 600, 100):
             writer.txn(success=[Put(f"a/{n}", "") for n in range(start, start + 100)])
@@ -122,7 +124,8 @@ def test_watches_and_views_notice_a_crash_a_hang_and_a_lost_leader(kind, connect
     with Cluster(kind, tmp_path, 2, steady=False) as cluster:
         member, other = cluster.start().members
         client = connect(member.client_url, timeout=DEADLINE_S)
-        checker, watch = ViewChecker(client, "a/"), client.watch("b")
+        checker = ViewChecker(client, "a/")
+        watch = client.watch("b")
 
         def wait_for(is_connected):
             def is_reported():
@@ -152,7 +155,8 @@ def test_watches_and_views_notice_a_crash_a_hang_and_a_lost_leader(kind, connect
 
 
 def test_a_view_recovers_from_a_compaction_during_a_slow_callback(launch, connect, caplog):
-    url, callback = launch().start().client_url, HeldCallback()
+    url = launch().start().client_url
+    callback = HeldCallback()
     view = unwrapped(connect(url).view("a/", on_change=callback))
     with etcdpy.Client(url) as writer:
         for _ in range(400):  # more than the buffers between the store and the view hold

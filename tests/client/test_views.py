@@ -19,7 +19,9 @@ from tests.harness.process import wait_until
 def test_a_view_is_a_read_only_mapping_that_reports_each_revision(client, prefix):
     a, b, c = (f"{prefix}{name}".encode() for name in "abc")
     client.txn(success=[Put(b, "1"), Put(c, "2"), Put(prefix[:-1], "outside")])
-    calls, old_b, old_c = SimpleQueue(), client.get(b), client.get(c)
+    calls = SimpleQueue()
+    old_b = client.get(b)
+    old_c = client.get(c)
     with client.view(prefix, on_change=lambda *call: calls.put(call)) as handle:
         view = unwrapped(handle)
         before = view.snapshot()
@@ -109,7 +111,8 @@ def test_an_async_view_must_be_awaited(server, prefix):
 
 
 def test_a_reader_waits_until_a_revision_is_applied():
-    state, seen = ViewState(), []
+    state = ViewState()
+    seen = []
     reader = threading.Thread(target=lambda: seen.extend(state.snapshot()))
 
     def events():

@@ -248,8 +248,10 @@ def test_only_the_winners_dependency_resigns_on_any_pooled_thread(blocking, pref
     def step(thread, *call):
         return pools[thread].submit(Context().run, *call).result()
 
-    election, pools = blocking.election(prefix), [ThreadPoolExecutor(1) for _ in range(3)]
-    winner, loser = dependency(), dependency()
+    election = blocking.election(prefix)
+    pools = [ThreadPoolExecutor(1) for _ in range(3)]
+    winner = dependency()
+    loser = dependency()
     with pools[0], pools[1], pools[2]:
         assert (step(0, winner.__enter__), step(1, loser.__enter__)) == (True, False)
         step(exit_thread, loser.__exit__, None, None, None)
@@ -295,7 +297,8 @@ def test_a_client_that_is_dropped_after_a_request_keeps_no_thread(server, prefix
 
 
 def test_the_threads_start_again_for_a_later_lock(blocking, prefix):
-    before, lost = set(threading.enumerate()), SimpleQueue()
+    before = set(threading.enumerate())
+    lost = SimpleQueue()
     lock = blocking.lock(prefix, ttl=600, on_lost=lost.put)
     for _ in range(2):
         lock.acquire()

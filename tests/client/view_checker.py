@@ -22,7 +22,8 @@ class ViewChecker:
     """
 
     def __init__(self, client, prefix):
-        self._client, self._prefix = client, prefix
+        self._client = client
+        self._prefix = prefix
         self._snapshots = {}  # by identity, so that two different ones of a revision both count
         self._replayed = {}  # what a program knows from the events alone
         self._mismatches = []

@@ -62,7 +62,8 @@ def _with_sorted_nodes(response: str) -> str:
     sizes: list[str] = []
     if "Transfer-Encoding: chunked" in head:  # a chunked body, since JSON lines do not end in CRLF
         lines = body.split("\r\n")
-        sizes, body = lines[::2], "".join(lines[1::2])
+        sizes = lines[::2]
+        body = "".join(lines[1::2])
     listing = json.loads(body)
     sort_nodes(listing)
     return "\r\n".join([head, "", *sizes, json.dumps(listing)])
@@ -217,7 +218,8 @@ class World:
         if rng.random() < 0.15:
             method, target = rng.choice(OTHER_ROUTES)
             return Request(method, target, login)
-        method, option = rng.choice(VERBS), rng.choice(OPTIONS)
+        method = rng.choice(VERBS)
+        option = rng.choice(OPTIONS)
         target = "/v2/keys" + rng.choice(KEYS) + (option and f"?{option}")
         if method in ("PUT", "POST"):
             return Request(method, target, login, f"value={rng.randrange(10)}", is_form=True)

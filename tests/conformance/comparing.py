@@ -35,5 +35,6 @@ def of_this_etcd(steps: list[Step]) -> list[Step]:
 def compare(expected: list[Step], found: list[Step]) -> None:
     """Fail on the first step that differs, showing both versions of it."""
     for want, got in zip(expected, found, strict=True):
-        want_line, got_line = transcript.render(want), transcript.render(got)
+        want_line = transcript.render(want)
+        got_line = transcript.render(got)
         assert got_line == want_line, f"step {want['step']} of {want['scenario']}"

@@ -37,7 +37,8 @@ def expected(steps: list[Step], first_entries: int = 0, *, is_member: bool = Tru
 
 def _with_hint(step: Step) -> Step:
     """A path without a route gets a second line."""
-    response, body = step.get("response", {}), corrections.NOT_FOUND_WITH_HINT
+    response = step.get("response", {})
+    body = corrections.NOT_FOUND_WITH_HINT
     if response.get("body") != corrections.NOT_FOUND:
         return step
     headers = response["headers"] | {"Content-Length": str(len(body))}
@@ -81,12 +82,15 @@ def _corrected(step: Step) -> list[Step]:
     request = step.get("request")
     if request is None or request["method"] not in corrections.WRITES:
         return [step]
-    response, method, target = step["response"], request["method"], request["path"].encode()
+    response = step["response"]
+    method = request["method"]
+    target = request["path"].encode()
     if response["status"] == 301 and corrections.is_repeated(method, bool(request["body"])):
         return [step | {"response": response | {"status": 307}}]
     if response["status"] >= 300:
         return [step]
-    body, headers = (request["body"] or "").encode(), request["headers"]
+    body = (request["body"] or "").encode()
+    headers = request["headers"]
     if headers.get("Transfer-Encoding") == "chunked":
         body = corrections.without_chunks(body)
     if corrections.loses_value(method, target, headers.get("Content-Type", "").encode(), body):

@@ -141,7 +141,8 @@ class Comparable(NamedTuple):
 
 def comparable(reply: Reply, *, is_sorted: bool, has_length: bool = True) -> Comparable:
     """Return a response without its date, IDs, Raft numbers and arbitrary ordering."""
-    body, moments = of_any_release(reply.body.decode("latin-1")).encode("latin-1"), []
+    body = of_any_release(reply.body.decode("latin-1")).encode("latin-1")
+    moments = []
     has_length = has_length and body == reply.body
     for match in _EXPIRATION.finditer(body):
         moments.append(time.mktime(time.strptime(match[1].decode(), "%Y-%m-%dT%H:%M:%S")))
@@ -255,7 +256,8 @@ class Comparer:
 
     def _send(self, step: Request) -> Reply:
         """Compare the responses to a request, or to its counterpart if `corrections` has one."""
-        ours, for_etcd = self._exchange(0, step), step
+        ours = self._exchange(0, step)
+        for_etcd = step
         if corrections.loses_value(step.method, step.target, step.content_type, step.content):
             if ours.body == corrections.encode(corrections.invalid_form(corrections.NO_VALUE)):
                 explicit = corrections.with_field(step.target, b"value", b"")
@@ -392,7 +394,8 @@ class Comparer:
         while time.monotonic() < end:
             now = [self._read_stats(member)["expireCount"] for member in self._members]
             if now != before:
-                before, quiet_since = now, time.monotonic()
+                before = now
+                quiet_since = time.monotonic()
             elif now[0] == now[1] and time.monotonic() - quiet_since > 0.7:
                 return
             time.sleep(0.1)
@@ -412,7 +415,8 @@ class Comparer:
 
 def run(pair: Pair, seed: int, step_count: int) -> None:
     """Send the steps of a seed to fresh members. Raises: DifferenceError."""
-    comparer, generator = Comparer(pair), Generator(seed)
+    comparer = Comparer(pair)
+    generator = Generator(seed)
     try:
         for _ in range(step_count):
             comparer.do(generator.next(comparer.index))

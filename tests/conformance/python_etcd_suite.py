@@ -404,7 +404,8 @@ class TestCluster:
 
 class TestConnections:
     def test_a_list_of_hosts_survives_a_dead_one(self, launch: Launcher) -> None:
-        dead, alive = launch(), launch().start()
+        dead = launch()
+        alive = launch().start()
         hosts = (("127.0.0.1", dead.client_port), ("127.0.0.1", alive.client_port))
         client = connect(alive, host=hosts, allow_reconnect=True)
         assert client.set("/a", "1").value == "1"
@@ -424,7 +425,8 @@ class TestConnections:
         client.http.clear()
 
     def test_a_changed_cluster_id_is_detected(self, launch: Launcher) -> None:
-        first, second = launch().start(), launch().start()
+        first = launch().start()
+        second = launch().start()
         client = connect(first)
         client.set("/a", "1")
         client._base_uri = second.client_url

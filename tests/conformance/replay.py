@@ -93,7 +93,8 @@ class Player:
         return {**step, "response": response} if response is not None else dict(step)
 
     def _request(self, step: Step) -> dict[str, Any]:
-        request, expected = step["request"], step.get("response", {})
+        request = step["request"]
+        expected = step.get("response", {})
         method = request["method"]
         with self._connect() as wire:
             headers = {**self._headers, **request["headers"]}
@@ -119,8 +120,10 @@ class Player:
         return response
 
     def _repeat(self, step: Step) -> dict[str, Any]:
-        request, expected = step["request"], step.get("response", {})
-        method, path = request["method"], request["path"]
+        request = step["request"]
+        expected = step.get("response", {})
+        method = request["method"]
+        path = request["path"]
         headers = {**self._headers, **request["headers"]}
         assert step["count"] > 0
         with self._connect() as wire:
@@ -137,7 +140,8 @@ class Player:
         }
 
     def _open_watch(self, step: Step) -> dict[str, Any]:
-        request, expected = step["request"], step.get("response", {})
+        request = step["request"]
+        expected = step.get("response", {})
         wire = self._connect()
         headers = {**self._headers, **request["headers"]}
         self._watches[step["id"]] = WatchReader(wire)

@@ -119,7 +119,8 @@ def _added_digits(steps: list[Step], by: Distance) -> list[int]:
 def _with_shorter_values(step: Step, count: int) -> Step:
     text = transcript.render(step)
     found: Step = json.loads(_FRAMED_VALUE.sub(lambda match: match[0][count:], text))
-    headers, body = found["response"]["headers"], found["response"]["body"]
+    headers = found["response"]["headers"]
+    body = found["response"]["body"]
     if "Content-Length" in headers:
         shorter = len(json.dumps(step["response"]["body"])) - len(json.dumps(body))
         headers["Content-Length"] = str(int(headers["Content-Length"]) - shorter)

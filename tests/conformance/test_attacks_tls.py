@@ -26,7 +26,8 @@ from tests.harness.secure import UNANSWERED, Files, SecureMember
 
 pytestmark = pytest.mark.live
 
-CN, UNIT = NameOID.COMMON_NAME, NameOID.ORGANIZATIONAL_UNIT_NAME
+CN = NameOID.COMMON_NAME
+UNIT = NameOID.ORGANIZATIONAL_UNIT_NAME
 #: Certificate subjects, and the user that each one identifies.
 SUBJECTS = {
     "root": ([(CN, "root")], "root"),

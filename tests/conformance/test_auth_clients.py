@@ -58,9 +58,11 @@ class Session:
 
     def __init__(self, etcd: Any, member: Member, *, is_current: bool) -> None:
         self.etcd = etcd
-        self.user_class, self.role_class = etcd.auth.EtcdUser, etcd.auth.EtcdRole
+        self.user_class = etcd.auth.EtcdUser
+        self.role_class = etcd.auth.EtcdRole
         if is_current:
-            self.user_class, self.role_class = current_user(etcd), current_role(etcd)
+            self.user_class = current_user(etcd)
+            self.role_class = current_role(etcd)
         self.member = member
         self.outcomes: list[str] = []
         self.login()

@@ -143,7 +143,8 @@ def test_other_http_methods_get_the_same_responses_as_from_etcd(
         ]
 
     ours, theirs = healthy.both(status_responses)
-    at, side = CLIENT_ENDPOINTS.index("/health"), healthy.theirs
+    at = CLIENT_ENDPOINTS.index("/health")
+    side = healthy.theirs
     theirs[at] = corrections.with_head_allowed(theirs[at])
     if method == "HEAD":  # it has the head of a GET
         whole = show(side, side[alias], "/health", False, request(b"GET", b"/health"))

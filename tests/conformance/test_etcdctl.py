@@ -30,6 +30,7 @@ pytestmark = pytest.mark.needs("etcdctl")
 def test_a_session_prints_the_same_on_etcdpy_and_etcd(launch_etcdpy: Launcher) -> None:
     ours = launch_etcdpy().start()
     reference = launch_etcdpy(kind=Kind.ETCD).start()
-    expected, got = single_member_transcript(Ctl(reference)), single_member_transcript(Ctl(ours))
+    expected = single_member_transcript(Ctl(reference))
+    got = single_member_transcript(Ctl(ours))
     for wanted, printed in zip(expected, got, strict=True):
         assert printed == wanted

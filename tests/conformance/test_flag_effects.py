@@ -119,7 +119,8 @@ def secure_member(kind, directory, ca, client, *flags):
 
 @pytest.mark.etcd_since("3.5")
 def test_the_minimum_version_allowed_hostnames_and_revoked_peers(kind, tmp_path, ca):
-    allowed, other = ca.issue("allowed", "a", dns=("ok.test",)), ca.issue("other", "o")
+    allowed = ca.issue("allowed", "a", dns=("ok.test",))
+    other = ca.issue("other", "o")
     elsewhere = ca.issue("elsewhere", "e", ips=("127.0.0.9",))
     flags = ("--tls-min-version=TLS1.3", "--client-cert-allowed-hostname=ok.test")
     flags += (f"--peer-crl-file={ca.revoke(tmp_path / 'crl.pem', other.serial)}",)

@@ -97,7 +97,8 @@ def join(sides: Sides) -> None:
 
 @pytest.mark.soak
 def test_one_survivor_forms_a_new_cluster_that_others_join(sides: Sides) -> None:
-    ids, cluster_ids = sides.each(lambda side: side["a"].id), sides.each(cluster_id)
+    ids = sides.each(lambda side: side["a"].id)
+    cluster_ids = sides.each(cluster_id)
     sides.each(lose_majority)
     start(sides, "--force-new-cluster")
     for side, its_id, its_cluster in zip(sides, ids, cluster_ids, strict=True):

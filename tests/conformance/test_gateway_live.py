@@ -104,7 +104,8 @@ def run_command(args: list[str]) -> tuple[int, str, str]:
 
 def run_our_command(line: str) -> tuple[int, str, str]:
     """Return our command's output without the example in its help, which etcd does not have."""
-    out, err = io.StringIO(), io.StringIO()
+    out = io.StringIO()
+    err = io.StringIO()
     with contextlib.redirect_stdout(out), contextlib.redirect_stderr(err):
         code = main.main(["gateway", *line.split()])
     shown = [
@@ -217,7 +218,8 @@ def names(tmp_path: Path) -> Iterator[NameServer]:
 def test_srv_records_select_endpoints_by_priority(tmp_path: Path, names: NameServer) -> None:
     with Member(Kind.ETCD, tmp_path / "m") as member:
         member.start()
-        near, far = member.client_port, free_port()
+        near = member.client_port
+        far = free_port()
         names.add(f"_etcd-client-x._tcp.{DOMAIN}", "SRV", f"1 5 {far} n.{DOMAIN}.")
         names.add(f"_etcd-client-x._tcp.{DOMAIN}", "SRV", f"0 5 {near} n.{DOMAIN}.")
         flags = ("--discovery-srv", DOMAIN, "--discovery-srv-name=x", "--insecure-discovery")
@@ -256,7 +258,8 @@ def test_only_verified_srv_endpoints_are_used(tmp_path: Path, names: NameServer)
         with gateways(tmp_path, *flags, names=names) as both:
             ours, theirs = (gateway.lines() for gateway in both)
     assert ours[-1]["endpoints"] == [f"n.{DOMAIN}.:{good.client_port}"]
-    warned, warned_there = ours[-2], theirs[-2]
+    warned = ours[-2]
+    warned_there = theirs[-2]
     assert warned["msg"] == warned_there["msg"] == "failed to validate discovered endpoints"
     insecure = f'"http://n.{DOMAIN}.:1" is insecure'
     assert warned_there["error"] == insecure

@@ -51,7 +51,8 @@ class Server:
 @pytest.fixture(scope="module")
 def server(kind: Kind, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
     directory = tmp_path_factory.mktemp(kind)
-    files, port = Files.make(directory / "files"), free_port()
+    files = Files.make(directory / "files")
+    port = free_port()
     options = [f"--listen-metrics-urls=https://127.0.0.1:{port}", f"--cors={ORIGIN}"]
     options += ["--host-whitelist=other.example", *files.flags()]
     with SecureMember(kind, directory / "member", *options, tls=files.context()) as member:

@@ -115,7 +115,8 @@ def test_every_metric_with_an_etcd_name_exists_in_etcd(sides: Sides) -> None:
 
 def test_types_and_help_texts_are_the_same(sides: Sides) -> None:
     for name in both(sides):
-        ours, theirs = sides.ours[name], sides.theirs[name]
+        ours = sides.ours[name]
+        theirs = sides.theirs[name]
         assert (name, ours.type, ours.documentation) == (name, theirs.type, theirs.documentation)
 
 

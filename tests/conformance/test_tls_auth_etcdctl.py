@@ -48,6 +48,7 @@ def test_a_session_with_credentials_prints_the_same_on_etcdpy_and_etcd(
 ) -> None:
     ours = launch_etcdpy().start()
     reference = launch_etcdpy(kind=Kind.ETCD).start()
-    expected, got = single_member_transcript(Ctl(reference)), single_member_transcript(Ctl(ours))
+    expected = single_member_transcript(Ctl(reference))
+    got = single_member_transcript(Ctl(ours))
     for wanted, printed in zip(expected, got, strict=True):
         assert printed == wanted

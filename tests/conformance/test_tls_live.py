@@ -143,7 +143,8 @@ def test_writes_and_watches_work_over_tls_as_in_etcd(both: list[SecureMember]) -
 
 
 def invalid_settings(pairs: Pairs, tmp_path: Path) -> dict[str, list[str]]:
-    good, other = pairs.by_name["good"], pairs.by_name["no names"]
+    good = pairs.by_name["good"]
+    other = pairs.by_name["no names"]
     clients = [
         "--listen-client-urls=https://127.0.0.1:{port}",
         "--advertise-client-urls=http://a:1",

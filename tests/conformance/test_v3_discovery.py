@@ -179,7 +179,8 @@ def test_a_member_keeps_waiting_while_the_registry_hangs_and_restarts(
 
 def test_a_registry_with_mutual_tls_and_authentication(kind, tmp_path, caplog):
     ca = Authority(tmp_path)
-    server, client = ca.issue("server", "server"), ca.issue("client", "nobody")
+    server = ca.issue("server", "server")
+    client = ca.issue("client", "nobody")
     options = (f"--cert-file={server.cert}", f"--key-file={server.key}", "--bcrypt-cost=4")
     options += (f"--trusted-ca-file={ca.path}", "--client-cert-auth")
     credentials = grpc.ssl_channel_credentials(

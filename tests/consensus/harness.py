@@ -216,7 +216,8 @@ class Member:
     def restart(self) -> None:
         """Crash, and restart from the durable state."""
         self.storage = self.storage.reopened()
-        starts, quarantine = self.storage.term_starts, self.storage.quarantine
+        starts = self.storage.term_starts
+        quarantine = self.storage.quarantine
         config = replace(self.config, term_starts=starts, quarantine=quarantine)
         self.core = Raft(config, self.storage, random.Random(self.seed))
         self.pump = Pump(self.core)

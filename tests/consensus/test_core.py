@@ -135,7 +135,8 @@ def test_the_number_of_remembered_forwards_is_limited(monkeypatch: pytest.Monkey
 def test_a_gap_between_the_leaders_snapshot_and_its_log_is_an_error() -> None:
     cluster = Cluster.of(3)
     cluster.elect(1)
-    state, storage = cluster[1].state, cluster[1].storage
+    state = cluster[1].state
+    storage = cluster[1].storage
     storage.snapshot(SnapshotMeta(4, 2, state.conf))
     cluster[1].core.compact(4)
     storage.meta = SnapshotMeta(2, 1, state.conf)

@@ -52,7 +52,8 @@ def test_a_committed_change_in_a_vote_response_ends_a_campaign_and_nothing_else(
     cluster[1].run(Batch(changes=[ConfChange(ConfChangeKind.ADD_LEARNER, 4)]))
     cluster.deliver()  # the followers have the change, and do not know that it commits
     member = cluster[2]
-    term, index = member.state.term, member.state.log.last_index
+    term = member.state.term
+    index = member.state.log.last_index
     member.run(Batch(must_campaign=is_campaigning))
     kind = MessageKind.PRE_VOTE_RESPONSE
     member.step(Message(kind, 2, 3, term, log_term=term, commit=index, is_rejected=True))

@@ -155,7 +155,8 @@ def test_the_thread_is_tried_after_slow_flushes_and_the_kernel_again_later(
         fixture = await FlushFixture().ready()
         monkeypatch.setattr(sync_choice, "SLOW_S", 0.0)
         monkeypatch.setattr(writer_module.Writer, "_has_idle_time", lambda _: True)
-        flushed, ways = fixture.flushed, ""
+        flushed = fixture.flushed
+        ways = ""
         while not ways.endswith("tk"):
             count = len(flushed.begun)
             fixture.driver.propose(b"a")
@@ -225,7 +226,8 @@ def test_the_flusher_is_abandoned_if_the_kernel_always_rejects_it() -> None:
 def test_an_error_after_submitting_a_flush_is_the_only_one_reported() -> None:
     async def main() -> None:
         fixture = await FlushFixture().ready()
-        held, later = fixture.flushed.held, []
+        held = fixture.flushed.held
+        later = []
 
         def begin(_handle: int) -> None:
             held.complete()
@@ -347,7 +349,8 @@ def test_the_idle_time_of_the_loop_is_measured_over_a_window() -> None:
 @pytest.mark.interpreted
 def test_an_unsynced_write_needs_the_thread_only_while_that_has_a_job() -> None:
     async def main() -> None:
-        storage, gate = FlushedStorage(), threading.Event()
+        storage = FlushedStorage()
+        gate = threading.Event()
         storage.held.close()
         storage.held = None
         fixture = await DriverFixture(storage, is_synced=False).started()

@@ -33,6 +33,7 @@ def test_appends_that_piled_up_are_spread_over_batches_in_order() -> None:
 
 def test_withdrawn_proposals_give_back_their_bytes() -> None:
     inbox = Inbox()
-    inbox.proposals, inbox.proposals_bytes = [b"old", b"newer"], 8
+    inbox.proposals = [b"old", b"newer"]
+    inbox.proposals_bytes = 8
     inbox.withdraw(lambda data: data == b"old")
     assert (inbox.proposals, inbox.proposals_bytes) == ([b"newer"], 5)

@@ -93,7 +93,8 @@ def test_members_in_a_later_term_confirm_nothing_and_the_request_times_out() -> 
 def test_a_leader_gives_way_to_a_successor_whose_message_is_still_queued() -> None:
     async def main() -> None:
         probing = Probing()
-        reader, term = await probing.confirm(), probing.cluster[1].state.term
+        reader = await probing.confirm()
+        term = probing.cluster[1].state.term
         assert not probing.members[1].intercept(Message(MessageKind.HEARTBEAT, 1, 3, term + 1))
         probing.deliver(2)
         probing.deliver(1)
@@ -109,7 +110,8 @@ def test_a_leader_gives_way_to_a_successor_whose_message_is_still_queued() -> No
 def test_an_older_release_confirms_too_but_is_not_kept_from_replacing_the_leader() -> None:
     async def main() -> None:
         probing = Probing()
-        reader, older = await probing.confirm(), probing.cluster[2]
+        reader = await probing.confirm()
+        older = probing.cluster[2]
         older.run(Batch(messages=[one for one in probing.wire if one.to == 2]))
         assert [probing.members[1].intercept(message) for message in older.sent] == [True]
         assert reader.done()
@@ -124,7 +126,8 @@ def test_an_older_release_confirms_too_but_is_not_kept_from_replacing_the_leader
 def test_a_member_confirms_until_a_later_term_is_on_its_disk() -> None:
     async def main() -> None:
         probing = Probing()
-        voter, term = probing.cluster[2], probing.cluster[1].state.term
+        voter = probing.cluster[2]
+        term = probing.cluster[1].state.term
         voter.pump.begin(Batch(messages=[Message(MessageKind.TIMEOUT_NOW, 2, 1, term)]))
         assert voter.state.term == term + 1
         for is_confirmed in (True, False):
@@ -147,10 +150,12 @@ def test_only_a_pre_vote_against_a_stalled_leader_waits_for_the_disk(is_stalled:
             await probing.confirm()
             for one in (2, 3, 1):
                 probing.deliver(one)
-        candidate, voter = probing.cluster[2], probing.cluster[3]
+        candidate = probing.cluster[2]
+        voter = probing.cluster[3]
         candidate.pump.begin(Batch(must_campaign=True))
         voter.state.election_elapsed = CONFIG.election_ticks
-        log, term = candidate.state.log, candidate.state.term
+        log = candidate.state.log
+        term = candidate.state.term
         request = Message(MessageKind.PRE_VOTE, 3, 2, term + 1, log.last_index, log.last_term)
         voter.pump.begin(Batch(messages=[request]))
         assert candidate.pump.is_persisting is voter.pump.is_persisting is is_stalled
@@ -194,7 +199,8 @@ def test_a_follower_writes_once_per_timeout_while_a_stalled_leader_sends_heartbe
 def test_a_deposed_leader_fails_its_readers_and_sends_no_further_probe() -> None:
     async def main() -> None:
         probing = Probing()
-        reader, state = await probing.confirm(), probing.cluster[1].state
+        reader = await probing.confirm()
+        state = probing.cluster[1].state
         probing.wire.clear()
         state.become_follower(state.term + 1, 0)
         probing.members[1].tick()
@@ -206,7 +212,8 @@ def test_a_deposed_leader_fails_its_readers_and_sends_no_further_probe() -> None
 
 def test_readers_beyond_the_limit_are_rejected() -> None:
     async def main() -> None:
-        probe, loop = Probing().members[1], asyncio.get_running_loop()
+        probe = Probing().members[1]
+        loop = asyncio.get_running_loop()
         for _ in range(READS_COUNT_MAX):
             probe.confirm(loop.create_future(), loop.call_soon)
         with pytest.raises(EtcdError) as caught:

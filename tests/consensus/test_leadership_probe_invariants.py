@@ -16,9 +16,12 @@ from etcdpy.consensus.quorum import VoteResult, vote_result
 from etcdpy.consensus.state import RaftConfig, State
 from tests.consensus.harness import bootstrapped
 
-ME, PEERS = 1, range(2, 10)
-ELECTION_TICKS, TIMEOUT_TICKS = 4, 9
-PROBE, RESPONSE = MessageKind.HEARTBEAT, MessageKind.HEARTBEAT_RESPONSE
+ME = 1
+PEERS = range(2, 10)
+ELECTION_TICKS = 4
+TIMEOUT_TICKS = 9
+PROBE = MessageKind.HEARTBEAT
+RESPONSE = MessageKind.HEARTBEAT_RESPONSE
 FIRST_NUMBER = 1 << 61
 FAILED = "failed"
 
@@ -32,12 +35,14 @@ def reconfigure(state, chance):
     """Choose 1 to 7 voters, rarely without this member, and a learner. One peer stays unknown."""
     learner, *others = chance.sample(PEERS, len(PEERS))
     voters = [ME] * (chance.random() < 0.9) + others
-    state.voters, state.learners = tuple(sorted(voters[: chance.randint(1, 7)])), (learner,)
+    state.voters = tuple(sorted(voters[: chance.randint(1, 7)]))
+    state.learners = (learner,)
 
 
 def elect(state):
     state.become_follower(max(state.term, state.observations.announced_leader[0]) + 1, ME)
-    state.role, state.quarantine = Role.LEADER, None
+    state.role = Role.LEADER
+    state.quarantine = None
     state.persisted_hard_state = state.hard_state
 
 
@@ -49,7 +54,8 @@ class Read:
     """A reader. Only the rounds of probes from `first_round` on were sent after it arrived."""
 
     def __init__(self, first_round=0, until_tick=0):
-        self.first_round, self.until_tick = first_round, until_tick
+        self.first_round = first_round
+        self.until_tick = until_tick
         self.result = self.expected = None
 
     def done(self):
@@ -67,14 +73,19 @@ class Leader:
     """Plays the peers of a leader, and predicts the result of each read."""
 
     def __init__(self, seed):
-        self.chance, self.state = random.Random(seed), make_state()
+        self.chance = random.Random(seed)
+        self.state = make_state()
         self.keepalive = Keepalive(self.state)
         self.prober = LeadershipProbe(self.state, self.keepalive, self.on_send)
         self.wire = deque(maxlen=20)  # probes, with their rounds
-        self.due, self.recipients = [], []
-        self.reads, self.waiting, self.doomed = [], [], []
+        self.due = []
+        self.recipients = []
+        self.reads = []
+        self.waiting = []
+        self.doomed = []
         self.rounds = {}  # the newest one that each peer has responded to in this term
-        self.older, self.stalled = set(), set()
+        self.older = set()
+        self.stalled = set()
         self.ticks = self.round = self.confirmed_round = 0
         self.confirmed_until = self.stall_until = 0
         self.is_leading = self.is_disk_stalled = False
@@ -138,7 +149,9 @@ class Leader:
         if not (sent or self.wire):
             return
         (probe, number), state = sent or self.chance.choice(self.wire), self.state
-        peer, is_stalled, is_new = probe.to, self.chance.random() < 0.03, self.chance.random() < 0.8
+        peer = probe.to
+        is_stalled = self.chance.random() < 0.03
+        is_new = self.chance.random() < 0.8
         is_taken = probe.term == state.term and state.quarantine is None
         if is_taken and state.is_member(peer):
             (self.older.discard if is_new else self.older.add)(peer)
@@ -187,8 +200,10 @@ class Leader:
             assert not self.waiting
 
     def change_role(self):
-        state, kind = self.state, self.chance.randrange(12)
-        self.doomed, self.waiting = self.doomed + self.waiting, []
+        state = self.state
+        kind = self.chance.randrange(12)
+        self.doomed = self.doomed + self.waiting
+        self.waiting = []
         self.reads = [read for read in self.reads if read not in self.doomed]
         self.is_leading = kind > 2
         if kind == 0:
@@ -226,7 +241,8 @@ def test_a_read_succeeds_exactly_when_a_quorum_has_responded_to_a_later_probe(se
 
 
 def test_the_waiting_reads_are_limited():
-    leader, read = Leader(1), Read()
+    leader = Leader(1)
+    read = Read()
     elect(leader.state)
     for _ in range(READS_COUNT_MAX):
         leader.prober.confirm(read, leader.due.append)
@@ -248,10 +264,16 @@ def draw_message(state, chance):
 
 
 def test_a_follower_responds_only_to_a_possible_leader_and_remembers_it_for_one_timeout():
-    chance, state, sent = random.Random(1), make_state(), []
+    chance = random.Random(1)
+    state = make_state()
+    sent = []
     keepalive = Keepalive(state)
-    prober, seen = LeadershipProbe(state, keepalive, sent.extend), state.observations
-    announced, confirmed, is_stalled, ticks_left = (0, 0), (0, 0), False, 0
+    prober = LeadershipProbe(state, keepalive, sent.extend)
+    seen = state.observations
+    announced = (0, 0)
+    confirmed = (0, 0)
+    is_stalled = False
+    ticks_left = 0
     for step in range(6000):
         if step % 30 == 0:
             reconfigure(state, chance)
@@ -264,7 +286,9 @@ def test_a_follower_responds_only_to_a_possible_leader_and_remembers_it_for_one_
             ticks_left -= 1
         else:
             message = draw_message(state, chance)
-            kind, term, sender = message.kind, message.term, message.sender
+            kind = message.kind
+            term = message.term
+            sender = message.sender
             is_valid = message.to == ME and (term <= state.term or state.is_member(sender))
             if is_valid and kind is not MessageKind.VOTE and term > max(state.term, announced[0]):
                 announced = (term, sender)
@@ -276,7 +300,8 @@ def test_a_follower_responds_only_to_a_possible_leader_and_remembers_it_for_one_
                 own = {"is_rejected": keepalive.is_stalled, "hint": 1, "context": message.context}
                 expected = [Message(RESPONSE, sender, ME, term, **own)]
                 if message.hint:
-                    confirmed, is_stalled = (term, sender), message.is_rejected
+                    confirmed = (term, sender)
+                    is_stalled = message.is_rejected
                     ticks_left = ELECTION_TICKS
         assert (sent, seen.announced_leader) == (expected, announced)
         assert seen.confirmed_leader == (confirmed if ticks_left > 0 else (0, 0))
@@ -285,7 +310,9 @@ def test_a_follower_responds_only_to_a_possible_leader_and_remembers_it_for_one_
 
 
 def test_a_leader_without_an_active_quorum_stays_only_if_healthy_voters_cannot_replace_it():
-    chance, state, outcomes = random.Random(1), make_state(), set()
+    chance = random.Random(1)
+    state = make_state()
+    outcomes = set()
     for _ in range(2000):
         if not state.is_leader or chance.random() < 0.2:
             reconfigure(state, chance)

@@ -132,7 +132,8 @@ def test_a_pending_snapshot_hides_the_log_until_it_is_installed() -> None:
 
 def test_a_newer_snapshot_stays_pending() -> None:
     log, _ = log_of(1, 1)
-    first, second = SnapshotMeta(9, 4), SnapshotMeta(12, 4)
+    first = SnapshotMeta(9, 4)
+    second = SnapshotMeta(12, 4)
     log.restore(first)
     log.restore(second)
     log.snapshot_installed(first)
@@ -162,7 +163,8 @@ def test_maybe_append_against_a_list(ours: list[int], theirs: list[int], cut: in
     log, storage = log_of(*ours)
     other = [entry(1, 1)] + [entry(index, term) for index, term in enumerate(theirs, 2)]
     cut = min(cut, len(other) - 1)
-    previous, rest = other[cut], other[cut + 1 :]
+    previous = other[cut]
+    rest = other[cut + 1 :]
     mine = [1, *ours]
     fits = cut < len(mine) and mine[cut] == previous.term
     result = log.maybe_append(previous.index, previous.term, rest)

@@ -17,7 +17,8 @@ class CountingReader:
     """Counts how often it is examined."""
 
     def __init__(self):
-        self.check_count, self.is_done = 0, False
+        self.check_count = 0
+        self.is_done = False
 
     def done(self):
         self.check_count += 1
@@ -27,7 +28,8 @@ class CountingReader:
 @pytest.fixture
 def full(monkeypatch):
     monkeypatch.setattr(pending_reads, "READS_COUNT_MAX", LIMIT)
-    reads, readers = PendingReads(), [CountingReader() for _ in range(LIMIT)]
+    reads = PendingReads()
+    readers = [CountingReader() for _ in range(LIMIT)]
     for reader in readers:
         reads.add(reader)
     return reads, readers
@@ -63,7 +65,10 @@ def test_the_first_read_at_the_limit_finds_a_cancelled_one(full):
 @pytest.mark.parametrize("seed", range(3))
 def test_each_read_is_resolved_once_by_its_own_request(monkeypatch, seed):
     monkeypatch.setattr(pending_reads, "OPEN_READS_MAX", 3)
-    random, reads, new, requested = Random(seed), PendingReads(), [], {}
+    random = Random(seed)
+    reads = PendingReads()
+    new = []
+    requested = {}
     for index in range(1000):
         step = random.random()
         if step < 0.5:
@@ -83,7 +88,9 @@ def test_each_read_is_resolved_once_by_its_own_request(monkeypatch, seed):
             assert all(one.cancelled() or one.result(0) == index for one in served)
         else:
             reads.fail(EtcdError(300, b"stopped"))
-            failed, new, requested = list(chain(new, *requested.values())), [], {}
+            failed = list(chain(new, *requested.values()))
+            new = []
+            requested = {}
             assert all(one.cancelled() or one.exception(0).code == 300 for one in failed)
         waiting = list(chain(new, *requested.values()))
         assert (reads.count, reads.new_count, reads.is_full) == (len(waiting), len(new), False)

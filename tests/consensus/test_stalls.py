@@ -135,7 +135,8 @@ def test_the_log_stays_within_the_free_space_and_continues_when_there_is_more(
 ) -> None:
     cluster = elected()
     state = cluster[member_id].state
-    last_index, state.log_room.left_bytes = state.log.last_index, len(VALUE) * 3 // 2
+    last_index = state.log.last_index
+    state.log_room.left_bytes = len(VALUE) * 3 // 2
     write_for(cluster, 2, [VALUE])
     assert state.log.last_index == last_index + 1
     state.log_room.left_bytes = None

@@ -33,7 +33,8 @@ def test_a_member_without_a_leader_reports_its_own_state() -> None:
 def test_a_leader_that_is_lost_and_returns_in_the_same_term_is_seen_twice() -> None:
     cluster = Cluster.of(3)
     cluster.elect(1)
-    leader, follower = Status(cluster[1].core), Status(cluster[2].core)
+    leader = Status(cluster[1].core)
+    follower = Status(cluster[2].core)
     assert (leader.leaders_seen, follower.leaders_seen) == (1, 1)
     cluster[2].run(Batch(must_campaign=True))  # the others reject the pre-vote
     assert follower.leader_id == 0
@@ -54,7 +55,8 @@ def test_a_transfer_is_reported_until_it_is_done() -> None:
 def test_the_newest_leader_may_be_one_that_the_core_has_not_seen() -> None:
     cluster = Cluster.of(3)
     cluster.elect(1)
-    state, status = cluster[2].core.state, Status(cluster[2].core)
+    state = cluster[2].core.state
+    status = Status(cluster[2].core)
     for leader_id, announced, confirmed, newest in (
         (1, (2, 3), (0, 0), (2, 1)),
         (1, (3, 3), (2, 1), (3, 3)),
@@ -63,10 +65,8 @@ def test_the_newest_leader_may_be_one_that_the_core_has_not_seen() -> None:
         (0, (0, 0), (0, 0), (2, 0)),
     ):
         state.leader_id = leader_id
-        state.observations.announced_leader, state.observations.confirmed_leader = (
-            announced,
-            confirmed,
-        )
+        state.observations.announced_leader = announced
+        state.observations.confirmed_leader = confirmed
         assert (status.newest_leader, status.is_probed) == (newest, confirmed != (0, 0))
 
 

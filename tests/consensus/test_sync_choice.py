@@ -17,7 +17,10 @@ from etcdpy.consensus.sync_choice import SyncChoice
     ],
 )
 def test_the_share_of_the_thread(kernel_ms, thread_ms, share_min, share_max):
-    choice, kernel, thread, thread_count = SyncChoice(), cycle(kernel_ms), cycle(thread_ms), 0
+    choice = SyncChoice()
+    kernel = cycle(kernel_ms)
+    thread = cycle(thread_ms)
+    thread_count = 0
     for _ in range(1000):
         if choice.thread_count:
             thread_count += 1

@@ -28,7 +28,8 @@ def test_appending_and_recovering_give_the_same_history(seed: int) -> None:
     log = RaftLog(MemoryStorage(), HardState(), SnapshotMeta())
     for _ in range(50):
         index = max(0, log.last_index - random.choice((0, 0, 3)))
-        term, entries = max(1, log.term(index)), []
+        term = max(1, log.term(index))
+        entries = []
         for offset in range(1, random.randrange(2, 6)):
             term += random.choice((0, 0, 2))
             entries.append(Entry(term, index + offset, EntryKind.NORMAL, random.randbytes(2)))

@@ -24,7 +24,8 @@ KINDS = [kind for kind in MessageKind if kind is not MessageKind.REMOVED]
 def step_random_batch(member: Member, source: random.Random) -> None:
     """Step a batch of random messages from unknown peers, and a few ticks."""
     state = member.state
-    to, conf = member.config.member_id, ConfState(state.voters)
+    to = member.config.member_id
+    conf = ConfState(state.voters)
     peers = [UnknownPeer(source, sender, to, conf) for sender in UNKNOWN_IDS]
     batch = [
         source.choice(peers).random_message(source.choice(KINDS), state.term, state.log.last_index)

@@ -355,7 +355,8 @@ class Stage:
         for member_id, member in self.members.items():
             if words and str(member_id) not in words:
                 continue
-            state, log = member.state, member.state.log
+            state = member.state
+            log = member.state.log
             self.lines.append(
                 f"{member_id} {state.role.name} term={state.term} vote={state.vote}"
                 f" leader={state.leader_id} log={log.first_index}..{log.last_index}"

@@ -76,7 +76,8 @@ def build(directory: Path, replaced: Mapping[str, Callable[[Path], None]]) -> Pa
     This Python replaces the base images. A RUN command that is a key of `replaced` is not executed;
     its function is called with the working directory instead.
     """
-    root, base = directory / "root", directory / "base"
+    root = directory / "root"
+    base = directory / "base"
     base.mkdir()
     (base / "python3").symlink_to(Path(sys.executable).resolve())
     environment = {k: v for k, v in os.environ.items() if k != "PYTHONPATH"}

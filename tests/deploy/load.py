@@ -18,8 +18,11 @@ import urllib3
 
 from etcdpy import Client, Error
 
-PAUSE_S, LEASE_S, WRITES_MIN = 0.05, 15, 100
-PREFIX, LAST = "/load/", "/load/last"
+PAUSE_S = 0.05
+LEASE_S = 15
+WRITES_MIN = 100
+PREFIX = "/load/"
+LAST = "/load/last"
 
 
 class V2:
@@ -77,7 +80,8 @@ class V3:
 
 def run(api, stop_file, pool):
     """Return the problems of one API."""
-    name, acknowledged = type(api).__name__.lower(), set()
+    name = type(api).__name__.lower()
+    acknowledged = set()
     events = pool.submit(list, iter(api.watch().__next__, LAST))
     for number in count():
         if stop_file.exists():

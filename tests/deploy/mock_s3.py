@@ -30,8 +30,10 @@ class Handler(BaseHTTPRequestHandler):
 
     def respond(self) -> None:
         url = urlsplit(self.path)
-        key, query = unquote(url.path)[1:].partition("/")[2], dict(parse_qsl(url.query))
-        status, body = 200, b""
+        key = unquote(url.path)[1:].partition("/")[2]
+        query = dict(parse_qsl(url.query))
+        status = 200
+        body = b""
         if self.command == "PUT":
             data = self.rfile.read(int(self.headers["Content-Length"]))
             OBJECTS[key] = data, datetime.now(UTC).isoformat()
@@ -42,7 +44,8 @@ class Handler(BaseHTTPRequestHandler):
         elif key in OBJECTS:
             body = OBJECTS[key][0]
         else:
-            status, body = 404, b"<Error><Code>NoSuchKey</Code></Error>"
+            status = 404
+            body = b"<Error><Code>NoSuchKey</Code></Error>"
         self.send_response(status)
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()

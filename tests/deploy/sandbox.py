@@ -12,10 +12,18 @@ import struct
 import sys
 from pathlib import Path
 
-_LOAD, _IF_EQUAL, _IF_ANY_BIT, _AND, _RETURN = 0x20, 0x15, 0x45, 0x54, 0x06
-_ALLOW, _ERRNO = 0x7FFF_0000, 0x0005_0000
+_LOAD = 0x20
+_IF_EQUAL = 0x15
+_IF_ANY_BIT = 0x45
+_AND = 0x54
+_RETURN = 0x06
+_ALLOW = 0x7FFF_0000
+_ERRNO = 0x0005_0000
 _FAMILIES = (1, 2, 10)  # AF_UNIX, AF_INET, AF_INET6
-_WRITE_EXECUTE, _EXECUTE, _SET_ID, _NAMESPACES = 6, 4, 0o6000, 0x7E02_0000
+_WRITE_EXECUTE = 6
+_EXECUTE = 4
+_SET_ID = 0o6000
+_NAMESPACES = 0x7E02_0000
 #: A call, the position of an argument, and the bits that it must not have.
 _FORBIDDEN_BITS = (
     ("mprotect", 2, _EXECUTE),

@@ -104,7 +104,8 @@ def test_unknown_and_contradictory_values_are_rejected(values: dict, reason: str
 
 @needs_helm
 def test_the_default_has_a_random_token_and_password_and_no_v2_api() -> None:
-    first, second = render({}), render({})
+    first = render({})
+    second = render({})
     for secret in ("Secret-join", "Secret-root"):
         assert first[secret]["data"] != second[secret]["data"]
         assert first[secret]["metadata"]["annotations"]["helm.sh/resource-policy"] == "keep"
@@ -134,11 +135,13 @@ def test_existing_secrets_replace_the_generated_ones() -> None:
 
 @needs_helm
 def test_scaling_restarts_no_pod_and_can_delete_only_surplus_claims() -> None:
-    three, nine = render({}), render({"replicaCount": 9})
+    three = render({})
+    nine = render({"replicaCount": 9})
     assert nine["StatefulSet"]["spec"] == three["StatefulSet"]["spec"] | {"replicas": 9}
     assert nine["ConfigMap"]["data"] == {"CLUSTER_SIZE": "9"}
     for size, objects in ((3, three), (9, nine)):
-        job, (rule,) = objects["Job-resize"], objects["Role-resize"]["rules"]
+        job = objects["Job-resize"]
+        (rule,) = objects["Role-resize"]["rules"]
         assert job["metadata"]["annotations"]["helm.sh/hook"] == "pre-upgrade,pre-rollback"
         assert variables_of(job)["NEW_SIZE"] == str(size)
         assert rule["resourceNames"] == [f"data-a-etcdpy-{number}" for number in range(size, 10)]
@@ -148,7 +151,8 @@ def test_scaling_restarts_no_pod_and_can_delete_only_surplus_claims() -> None:
 def test_every_variable_is_a_setting_and_every_file_is_mounted(everything: dict) -> None:
     settings = {"ETCD_" + field.flag.upper().replace("-", "_") for field in FIELDS}
     for name in ("StatefulSet", "Job-resize", "Job-auth"):
-        pod, variables = pod_of(everything[name]), variables_of(everything[name])
+        pod = pod_of(everything[name])
+        variables = variables_of(everything[name])
         mounts = pod["containers"][0]["volumeMounts"]
         assert {one for one in variables if one.startswith("ETCD_")} <= settings
         assert {one["name"] for one in mounts} - {"data"} == {one["name"] for one in pod["volumes"]}

@@ -155,7 +155,8 @@ def curl(*arguments: str) -> str:
 @pytest.mark.parametrize("has_guest", [False, True])
 def test_v2_gets_a_root_and_no_guest_access(hook: ModuleType, url: str, has_guest: bool) -> None:
     os.environ |= {"ETCDCTL_ENDPOINTS": url, "ETCDCTL_PASSWORD": "a: b", "ENABLE_V2": "true"}
-    users, key = f"{url}/v2/auth/users", f"{url}/v2/keys/a"
+    users = f"{url}/v2/auth/users"
+    key = f"{url}/v2/keys/a"
     if has_guest:
         curl("-XPUT", f"{users}/root", "-d", '{"user":"root","password":"old"}')
         curl("-XPUT", f"{url}/v2/auth/enable")
@@ -193,7 +194,8 @@ def test_a_claim_is_deleted_if_kubernetes_has_an_intermediate_ca(
     hook: ModuleType, tmp_path: Path
 ) -> None:
     authority = Authority(tmp_path, issuer=Authority(tmp_path, "root"))
-    pair, paths = authority.issue("api"), []
+    pair = authority.issue("api")
+    paths = []
     for name, text in {
         "ca.crt": authority.path.read_text(),
         "namespace": "n",

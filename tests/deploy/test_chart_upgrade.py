@@ -26,7 +26,8 @@ CHANGE = {"logLevel": "debug"}
 
 
 def discovery() -> dict[str, dict]:
-    found, groups = {"/version": {"gitVersion": "v1.34.0"}, "/api": {"versions": ["v1"]}}, []
+    found = {"/version": {"gitVersion": "v1.34.0"}, "/api": {"versions": ["v1"]}}
+    groups = []
     for version, kinds in KINDS.items():
         resources = [{"name": f"{one.lower()}s", "kind": one, "namespaced": True} for one in kinds]
         group = version.rpartition("/")[0]
@@ -135,7 +136,8 @@ def test_kubernetes_validates_the_pods_before_a_job_removes_members(cluster: dic
     install(cluster, {}, readyReplicas=3)
     assert "StatefulSet-check" not in render(CHANGE, *LOOKUP)
     objects = render(CHANGE | {"replicaCount": 1}, *LOOKUP)
-    check, job = objects["StatefulSet-check"], objects["Job-resize"]
+    check = objects["StatefulSet-check"]
+    job = objects["Job-resize"]
     assert check["spec"]["replicas"] == 0
     assert check["spec"]["template"] == objects["StatefulSet"]["spec"]["template"]
     assert check["metadata"]["annotations"]["helm.sh/hook"] == "pre-upgrade"

@@ -33,7 +33,8 @@ class Host:
     """One machine of the production cluster, without TLS. All hosts share `/mnt`."""
 
     def __init__(self, machine: Machine, number: int, size: int = 3, sources: Path = ROOT) -> None:
-        self._machine, self._root = machine, machine.directory / f"infra{number}"
+        self._machine = machine
+        self._root = machine.directory / f"infra{number}"
         self.peer_url = f"http://10.0.1.1{number}:2380"
         self._client_url = f"http://10.0.1.1{number}:2379"
         (self._root / "etc/systemd/system").mkdir(parents=True)

@@ -116,7 +116,8 @@ def test_etcd_runs_from_the_top_of_the_folder_as_in_etcds_guides(tree: Path, deb
 def test_a_link_works_and_a_copy_says_to_make_one(
     tree: Path, tmp_path: Path, folder: str, name: str
 ) -> None:
-    command, argument = tmp_path / name, "version" if name.endswith("tl") else "--version"
+    command = tmp_path / name
+    argument = "version" if name.endswith("tl") else "--version"
     shutil.copy(tree / folder / name, command, follow_symlinks=False)
     advice = run(command, argument, fails=True)
     assert f"tar -C /opt -xf {tree.name}-linux-amd64.tar.gz" in advice
@@ -274,10 +275,12 @@ def test_a_package_never_touches_the_build_in_use(
     # The root file system has no database of its packages.
     if kind == "deb":
         tool = ("dpkg", f"--root={debian}", "--log=/dev/null", "--force-depends,bad-path,unsafe-io")
-        install, remove = (*tool, "-i", file), (*tool, "-r", tree.name)
+        install = (*tool, "-i", file)
+        remove = (*tool, "-r", tree.name)
     else:
         tool = ("rpm", f"--root={debian}", "--nodeps")
-        install, remove = (*tool, "-i", "--replacepkgs", file), (*tool, "-e", tree.name)
+        install = (*tool, "-i", "--replacepkgs", file)
+        remove = (*tool, "-e", tree.name)
     run(*install)
     assert "cannot be installed again, because" in run(*install, fails=True)
     assert "cannot be removed, because" in run(*remove, fails=True)

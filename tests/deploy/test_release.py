@@ -163,7 +163,8 @@ def test_without_their_tools_the_packages_are_left_out_unless_they_are_named(
 
 
 def test_older_wheels_of_the_version_are_replaced_and_other_versions_stay(tmp_path: Path) -> None:
-    dist, built = tmp_path / "dist", tmp_path / "a-1.2.3-py3-none-any.whl"
+    dist = tmp_path / "dist"
+    built = tmp_path / "a-1.2.3-py3-none-any.whl"
     dist.mkdir()
     for path in (built, dist / "a-1.2.3-cp312-linux.whl", dist / "a-1.2.2-cp312-linux.whl"):
         path.write_text(path.name)
@@ -180,7 +181,8 @@ def test_the_files_of_a_release_and_the_image_install_and_serve(
 ) -> None:
     """One test, so that parallel workers do not each compile."""
     (compiled,) = dist.glob(f"{NAME}-cp*manylinux*.whl")
-    sdist, pure = dist / f"{NAME}.tar.gz", dist / f"{NAME}-py3-none-any.whl"
+    sdist = dist / f"{NAME}.tar.gz"
+    pure = dist / f"{NAME}-py3-none-any.whl"
     checked = subprocess.check_output(["sha256sum", "--check", "SHA256SUMS"], cwd=dist, text=True)
     packages = [next(dist.glob(f"etcdpy-*.{suffix}")) for suffix in ("tar.gz", "deb", "rpm")]
     files = (sdist, pure, compiled, *packages)

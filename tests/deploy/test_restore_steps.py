@@ -123,7 +123,8 @@ def test_the_compose_project_is_restored(network: Network, tmp_path: Path) -> No
 @pytest.mark.soak
 def test_the_stateful_set_is_restored(network: Network, tmp_path: Path) -> None:
     named = {name: Pod(network, name) for name in ("etcdpy-0", "etcdpy-1", "etcdpy-2")}
-    pods, is_patched = list(named.values()), False
+    pods = list(named.values())
+    is_patched = False
     labels = objects("StatefulSet")[0]["spec"]["template"]["metadata"]["labels"]
     start_before_dns(pods)
     save_and_diverge(pods, tmp_path)

@@ -24,7 +24,8 @@ VOLUME = "/var/lib/etcd"
 @pytest.fixture
 def pods(network: Network) -> list[Pod]:
     (stateful_set,) = objects("StatefulSet")
-    name, count = stateful_set["metadata"]["name"], stateful_set["spec"]["replicas"]
+    name = stateful_set["metadata"]["name"]
+    count = stateful_set["spec"]["replicas"]
     return [Pod(network, f"{name}-{number}") for number in range(count)]
 
 

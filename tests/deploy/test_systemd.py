@@ -93,7 +93,8 @@ def test_the_defaults_serve_on_loopback_only(network: Network) -> None:
 
 @pytest.mark.soak
 def test_the_backup_directory_is_writable(network: Network) -> None:
-    service, settings = Service(network, "single"), variables("Continuous backup to a directory")
+    service = Service(network, "single")
+    settings = variables("Continuous backup to a directory")
     wait_for_notifications(service.up(settings))
     service.etcdctl("put", "a", "1")
     target = service.volumes[settings["ETCD_BACKUP_URL"]]

@@ -22,7 +22,8 @@ from tests.harness.process import ROOT, tied_to_parent
 from tests.harness.secure import Files
 
 OFF, REBOOTED, SPARE = (f"http://127.0.0.{number}:2379" for number in (2, 3, 4))
-LOCAL, PAUSED = "http://127.0.0.1:2379", "http://127.0.0.1:3379"
+LOCAL = "http://127.0.0.1:2379"
+PAUSED = "http://127.0.0.1:3379"
 #: At first the spare is down, so that every client chooses the machine that will vanish.
 BEFORE = "ip daddr 127.0.0.4 tcp dport 2379 reject with tcp reset"
 #: A machine that has booted sends nothing on an old connection, but resets it if a packet arrives.
@@ -45,7 +46,8 @@ CUT_OFF = {
     "TLS": "https://127.0.0.1:2443",
 }
 PYTHON = shlex.quote(sys.executable)
-ETCDPY, ETCDCTL = f"{PYTHON} -m etcdpy", f"{PYTHON} -m etcdpy.cli.etcdctl"
+ETCDPY = f"{PYTHON} -m etcdpy"
+ETCDCTL = f"{PYTHON} -m etcdpy.cli.etcdctl"
 CURL = "curl -fsN --retry 100 --retry-delay 1 --retry-all-errors"
 CLIENT = f"""
 import etcdpy

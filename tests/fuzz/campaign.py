@@ -38,7 +38,8 @@ class Findings(logging.Handler):
 
     def __init__(self, prefix):
         super().__init__()
-        self.prefix, self.data = prefix, b""
+        self.prefix = prefix
+        self.data = b""
 
     def emit(self, record):
         if record.exc_info and record.exc_info[1]:
@@ -74,13 +75,16 @@ def instrument(packages):
 def mutate(data, size_max, seed):
     """Add extreme numbers, special words and long runs to the mutations of libFuzzer."""
     source = random.Random(seed)
-    draw, start = source.random(), source.randint(0, len(data))
+    draw = source.random()
+    start = source.randint(0, len(data))
     if draw < 0.05 and (numbers := list(re.finditer(rb"\d+", data))):
         (start, end), new = source.choice(numbers).span(), source.choice(NUMBERS + LONG_NUMBERS)
     elif draw < 0.15:
-        end, new = start + source.randrange(2), source.choice(WORDS)
+        end = start + source.randrange(2)
+        new = source.choice(WORDS)
     elif draw < 0.153:
-        end, new = start, data[start : start + 1] * source.choice([130, 1100, 4400])
+        end = start
+        new = data[start : start + 1] * source.choice([130, 1100, 4400])
     else:
         return atheris.Mutate(data, min(size_max, len(data) + 64))
     return (data[:start] + new + data[end:])[:size_max]
@@ -123,7 +127,9 @@ def run_all(options):
     """Return the number of findings and of targets that did not finish."""
     options.results.mkdir(parents=True, exist_ok=True)
     results = Path(tempfile.mkdtemp(prefix=f"seed-{options.seed}-", dir=options.results))
-    began_s, input_count, failure_count = time.monotonic(), 0, 0
+    began_s = time.monotonic()
+    input_count = 0
+    failure_count = 0
     for number, name in enumerate(options.names, 1):
         end_s = began_s + options.time * number / len(options.names)
         with tempfile.TemporaryDirectory() as scratch:

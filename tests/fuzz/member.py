@@ -14,7 +14,8 @@ from tests.http.socketless import Transport
 class Wire(Transport):
     def __init__(self, connection):
         super().__init__()
-        self.connection, self.written = connection, bytearray()
+        self.connection = connection
+        self.written = bytearray()
 
     def write(self, data):
         if not self.is_closed:
@@ -44,8 +45,10 @@ class LiveMember:
     """Its event loop runs only during a call. Each new member first gets the requests `setup`."""
 
     def __init__(self, path, setup):
-        self.path, self._setup = path, setup
-        self._loop, self._stack = asyncio.new_event_loop(), AsyncExitStack()
+        self.path = path
+        self._setup = setup
+        self._loop = asyncio.new_event_loop()
+        self._stack = AsyncExitStack()
         self.run = self._loop.run_until_complete
         self.renew()
 
@@ -57,14 +60,16 @@ class LiveMember:
         shutil.rmtree(self.path, ignore_errors=True)
         context = running(self.path, unsafe_no_fsync=True, bcrypt_cost=4, enable_console=True)
         self.member = self.run(self._stack.enter_async_context(context))
-        self.replica, self._input_count = self.member.replica, 0
+        self.replica = self.member.replica
+        self._input_count = 0
         for request in self._setup:
             response = self.send(request, wait_s=DEADLINE_S)
             assert response.startswith(b"HTTP/1.1 20"), (request, response)
 
     def finish_writes(self):
         """Wait up to a second, so that a write's effect is not attributed to the next input."""
-        status, end_s = self.replica.status, time.monotonic() + 1
+        status = self.replica.status
+        end_s = time.monotonic() + 1
         self.send()  # runs the event loop until it is idle
         while status.applied < status.last_index and time.monotonic() < end_s:
             self.run(asyncio.sleep(0.001))

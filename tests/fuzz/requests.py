@@ -158,8 +158,10 @@ def http2_seeds():
     put = head(b"/etcdserverpb.KV/Put", (b"grpc-encoding", b"gzip"), (b"token", b"a.1"))
     watch = head(b"/etcdserverpb.Watch/Watch", (b"hasleader", b"true"))
     form = head(b"/v2/keys/a", (b"content-length", b"7"), method=b"PUT", kind=FORM.split()[1])
-    key, first = message(b"\n\1a"), (1).to_bytes(4)
-    encoder, fields = hpack.Encoder(), hpack.Decoder().decode(get)
+    key = message(b"\n\1a")
+    first = (1).to_bytes(4)
+    encoder = hpack.Encoder()
+    fields = hpack.Decoder().decode(get)
     return [
         call(get, key) + frame(frames.PING, 0, bytes(8), 0) + frames.goaway(first, 0, ""),
         b"".join(call(encoder.encode(fields), key, stream=stream) for stream in (1, 3, 5)),

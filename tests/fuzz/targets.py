@@ -70,7 +70,8 @@ def statuses(output):
 
 def client(form, scratch):
     """No request causes an exception, and its status does not depend on how it is split."""
-    live, (encode, seeds) = LiveMember(scratch / "data", CONTENT), FORMS[form]
+    live = LiveMember(scratch / "data", CONTENT)
+    (encode, seeds) = FORMS[form]
 
     def differs(data, wait_s):
         before, in_pieces = (statuses(live.send(*p, wait_s=wait_s)) for p in ([data], split(data)))
@@ -89,14 +90,16 @@ def client(form, scratch):
 
 def auth(scratch):
     """Without a login, no request changes the state or reveals a value."""
-    live, forms = LiveMember(scratch / "data", CONTENT + ENABLE_AUTH), list(FORMS.values())
+    live = LiveMember(scratch / "data", CONTENT + ENABLE_AUTH)
+    forms = list(FORMS.values())
 
     def state():
         return live.replica.tree.digest(), live.replica.kv_machine.digest()
 
     def check(data):
         encode, _ = forms[data[0] % len(forms)]
-        before, request = state(), encode(data[1:] or b" ")
+        before = state()
+        request = encode(data[1:] or b" ")
         output = live.send(*split(request)) if len(data) % 2 else live.send(request)
         live.finish_writes()
         if state() != before:
@@ -112,7 +115,8 @@ def header_blocks(_):
     """Our HPACK decoder agrees with the library."""
 
     def check(data):
-        decoder, library = HpackDecoder(), hpack.Decoder(1 << 30)
+        decoder = HpackDecoder()
+        library = hpack.Decoder(1 << 30)
         for block in data.split(SEPARATOR):
             ours = theirs = "error"
             with suppress(Http2ConnectionError):
@@ -141,7 +145,8 @@ def peer(scratch):
     live = LiveMember(scratch / "data", CONTENT)
 
     async def receive(stream):
-        decoder, replica = FrameDecoder(0, frozenset(FrameKind), 1 << 20), live.replica
+        decoder = FrameDecoder(0, frozenset(FrameKind), 1 << 20)
+        replica = live.replica
         for _, payload in [frame for piece in split(stream) for frame in decoder.feed(piece)]:
             for message in decode_messages(payload):
                 is_unknown = message.kind is not MessageKind.PROPOSE
@@ -181,7 +186,8 @@ def file_header(magic, version, body):
 
 def log(scratch):
     """A segment is replayed or rejected with FatalError, also if its checksums are valid."""
-    live, files = LiveMember(scratch / "data", CONTENT), OsFiles()
+    live = LiveMember(scratch / "data", CONTENT)
+    files = OsFiles()
     live.stop()
     original, header, frames = read_log(live)
     path = scratch / next(live.path.rglob("*.segment")).name
@@ -210,15 +216,18 @@ def log(scratch):
 
 def snapshot(scratch):
     """A member's snapshot is restored or rejected as damaged, also if its checksums are valid."""
-    live, path = LiveMember(scratch / "data", CONTENT), scratch / "input"
-    data_dir, snapshotter = live.replica.data_dir, live.replica.snapshotter
+    live = LiveMember(scratch / "data", CONTENT)
+    path = scratch / "input"
+    data_dir = live.replica.data_dir
+    snapshotter = live.replica.snapshotter
     live.run(snapshotter._take())
     live.stop()
 
     def with_checksums(position, *blocks):
         owner = msgpack.packb([data_dir.store_id])
         data, crc = file_header(file_format.SNAPSHOT_MAGIC, file_format.FORMAT_VERSION, owner)
-        chain, blocks = ChecksumChain(crc), [block for block in blocks if len(block) >= 2]
+        chain = ChecksumChain(crc)
+        blocks = [block for block in blocks if len(block) >= 2]
         for block in blocks:
             data += chain.frame(file_format.ROWS_KIND, block[1], block[2:], block[0])
         totals = sum(b[1] for b in blocks), len(blocks), sum(len(b) - 2 for b in blocks)
@@ -247,7 +256,8 @@ def snapshot(scratch):
 
 def bolt(scratch):
     """`etcdpy verify` loads a backup as a restore does, or reports its damage."""
-    live, path = LiveMember(scratch / "data", CONTENT), scratch / "input"
+    live = LiveMember(scratch / "data", CONTENT)
+    path = scratch / "input"
     output = live.send(as_gateway(b"maintenance/snapshot {}"), wait_s=DEADLINE_S)
     live.stop()
     saved = b"".join(map(base64.b64decode, re.findall(rb'"blob":"(.*?)"', output)))

@@ -67,7 +67,9 @@ class AcceptorStream:
 
     def _unwrap(self, data: bytes) -> tuple[bytes, bytes]:
         """Return the content of the binary messages that `data` completes, and the other ones."""
-        wrapped, content, control = self._wrapped, b"", b""
+        wrapped = self._wrapped
+        content = b""
+        control = b""
         wrapped += data
         while len(wrapped) >= 2:
             start = {126: 4, 127: 10}.get(wrapped[1], 2)

@@ -15,7 +15,8 @@ from tests.harness.process import Kind, Member, wait_until
 from tests.harness.secure import Files, SecureCluster, SecureMember
 from tests.harness.timers import choose_steady
 
-NAME, PASSWORD = "root", "pw"
+NAME = "root"
+PASSWORD = "pw"
 LOGIN = f"{NAME}:{PASSWORD}"
 _SET_UP = (
     ("/v2/auth/users/root", {"user": NAME, "password": PASSWORD}),

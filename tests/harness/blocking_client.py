@@ -97,7 +97,8 @@ class BlockingClient:
         self.close()
         status = TIMED_OUT
         for _ in range(len(self._rotation)):
-            endpoint, left_s = self._rotation[0], _left(deadline_s)
+            endpoint = self._rotation[0]
+            left_s = _left(deadline_s)
             if left_s is not None and left_s <= 0:
                 return TIMED_OUT
             try:
@@ -143,7 +144,8 @@ class BlockingClient:
 
         Use it to wait for several streams or other input, and then call `next_message`.
         """
-        sock, connection = self._socket, self.connection
+        sock = self._socket
+        connection = self.connection
         if sock is None or connection is None:
             return select.select(others, (), (), timeout_s)[0]
         try:
@@ -164,7 +166,8 @@ class BlockingClient:
 
     def exchange(self, call: ClientCall, deadline_s: float | None) -> None:
         """Send the pending output, and read the next input."""
-        sock, connection = self._socket, self.connection
+        sock = self._socket
+        connection = self.connection
         if sock is None or connection is None:
             call.status = Status(Code.CANCELED, "grpc: the client connection is closing")
             return
@@ -218,7 +221,8 @@ class BlockingStream:
 
     def receive(self) -> bytes | None:
         """Wait for the next message; return None at the end of the stream."""
-        call, connection = self._call, self._connection
+        call = self._call
+        connection = self._connection
         while connection is not None:
             message = connection.next_message(call)
             if message is not None:

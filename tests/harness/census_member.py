@@ -25,7 +25,8 @@ class Census(Member):
 
     def check_nothing_left(self) -> None:
         """Wait until the objects of all requests are gone, and check that none were garbage."""
-        garbage, until_s = Counter[str](), time.monotonic() + DEADLINE_S
+        garbage = Counter[str]()
+        until_s = time.monotonic() + DEADLINE_S
         while True:
             found = self.count()
             garbage.update(found["garbage"])

@@ -6,7 +6,8 @@ benchmarks and scripts outside pytest keep the real cost.
 
 import bcrypt
 
-_DEFAULT_COST, _LOWEST_COST = 10, 4
+_DEFAULT_COST = 10
+_LOWEST_COST = 4
 _REAL_GENSALT = bcrypt.gensalt
 
 

@@ -26,7 +26,8 @@ def find_context() -> list[object]:
 
 def _connect(module: str) -> "_socket.socket | None":
     """Return a connection to the template of the closest ancestor that has one."""
-    channel, pid = _socket.socket(_socket.AF_UNIX, _socket.SOCK_SEQPACKET), os.getppid()
+    channel = _socket.socket(_socket.AF_UNIX, _socket.SOCK_SEQPACKET)
+    pid = os.getppid()
     while pid:
         if not channel.connect_ex(address_of(module, pid)):
             return channel

@@ -74,7 +74,9 @@ def supervise(channel: socket.socket) -> None:
         os.dup2(stream, number)
         os.close(stream)
     for number, name in enumerate(("stdin", "stdout", "stderr")):  # they remember their files
-        old, mode, buffering = getattr(sys, name), "rww"[number], (-1, -1, 1)[number]
+        old = getattr(sys, name)
+        mode = "rww"[number]
+        buffering = (-1, -1, 1)[number]
         new = os.fdopen(number, mode, buffering, old.encoding, old.errors, closefd=False)
         setattr(sys, name, new)
         setattr(sys, f"__{name}__", new)

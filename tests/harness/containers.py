@@ -34,7 +34,9 @@ def measure(root: object, limited: Collection[str]) -> Counter[str]:
     timers = [timer for timer in loop._scheduled if not timer.cancelled()]
     tasks = asyncio.all_tasks() - {asyncio.current_task()}
     free = deque([("root", root), ("timers", timers), ("tasks", tasks), *_list_globals()])
-    held, sizes, seen = deque(), Counter[str](), {id(asyncio.current_task()): None}
+    held = deque()
+    sizes = Counter[str]()
+    seen = {id(asyncio.current_task()): None}
     while free or held:
         is_held = not free
         name, thing = (free or held).popleft()
@@ -42,7 +44,8 @@ def measure(root: object, limited: Collection[str]) -> Counter[str]:
             continue
         seen[id(thing)] = thing  # kept, so that its id is not used again
         if isinstance(thing, asyncio.Task | asyncio.Handle):  # also if an attribute holds it
-            name, is_held = "running[]", True
+            name = "running[]"
+            is_held = True
         is_held = is_held or name in limited or name in ("timers", "tasks")
         size = _size_of(thing)
         if is_held:

@@ -40,7 +40,8 @@ def _name_of(thing: object) -> str:
 
 
 def _count() -> dict[str, Counter[str]]:
-    garbage, collector = Counter[str](), threading.get_ident()
+    garbage = Counter[str]()
+    collector = threading.get_ident()
 
     is_collecting = False
 

@@ -104,7 +104,8 @@ class Http2Client:
             if rest and not size:
                 self.receive()
                 continue
-            part, rest = bytes(rest[:size]), rest[size:]
+            part = bytes(rest[:size])
+            rest = rest[size:]
             self.h2.send_data(reply.stream, part, end_stream=is_last and not rest)
             self.flush()
             if not rest:

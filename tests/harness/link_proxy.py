@@ -227,7 +227,8 @@ class Link:
         if self._back is None:
             return
         if self._answers is not None:
-            cut, count = self._reverse_cut, self._answers.message_count
+            cut = self._reverse_cut
+            count = self._answers.message_count
             data = self._answers.take(data, is_held=cut is Cut.STALL)
             if cut is Cut.RESET and self._answers.message_count > count:
                 self.reset()

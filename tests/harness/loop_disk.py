@@ -24,7 +24,9 @@ from pathlib import Path
 from typing import Self
 
 #: From linux/fs.h and linux/ext4.h.
-FIFREEZE, FITHAW, EXT4_IOC_SHUTDOWN = 0xC0045877, 0xC0045878, 0x8004587D
+FIFREEZE = 0xC0045877
+FITHAW = 0xC0045878
+EXT4_IOC_SHUTDOWN = 0x8004587D
 NO_LOG_FLUSH = struct.pack("I", 2)
 BLOCK_BYTES = 4096
 FORMAT = ("-q", "-m", "0", "-b", str(BLOCK_BYTES), "-E", "nodiscard,lazy_journal_init=1")

@@ -37,7 +37,8 @@ LINUX_ONLY = {
     """,
     time: "CLOCK_BOOTTIME pthread_getcpuclockid",
 }
-DESCRIPTORS_DEFAULT, OPEN_MAX = 256, 10_240
+DESCRIPTORS_DEFAULT = 256
+OPEN_MAX = 10_240
 F_FULLFSYNC = 51
 #: The numbers of the TCP options on macOS and on Linux. Setting any other one is an error.
 TCP_OPTIONS = {
@@ -86,7 +87,8 @@ def _audit(event: str, arguments: tuple[Any, ...]) -> None:
 
 
 def _replace_files() -> None:
-    real_stat, real_fcntl = os.stat, fcntl.fcntl
+    real_stat = os.stat
+    real_fcntl = fcntl.fcntl
 
     def checked_stat(path: Any, **options: Any) -> os.stat_result:
         _check_path(path)
@@ -95,13 +97,17 @@ def _replace_files() -> None:
     def full_fcntl(handle: int, command: int, *others: Any) -> Any:
         return os.fsync(handle) if command == F_FULLFSYNC else real_fcntl(handle, command, *others)
 
-    os.stat, fcntl.fcntl, fcntl.F_FULLFSYNC = checked_stat, full_fcntl, F_FULLFSYNC
+    os.stat = checked_stat
+    fcntl.fcntl = full_fcntl
+    fcntl.F_FULLFSYNC = F_FULLFSYNC
     for supported in (os.supports_dir_fd, os.supports_fd, os.supports_follow_symlinks):
         supported.add(checked_stat)
 
 
 def _replace_limits() -> None:
-    real_get, real_set, files = resource.getrlimit, resource.setrlimit, resource.RLIMIT_NOFILE
+    real_get = resource.getrlimit
+    real_set = resource.setrlimit
+    files = resource.RLIMIT_NOFILE
     hard = real_get(files)[1]
 
     def getrlimit(kind: int) -> tuple[int, int]:
@@ -113,7 +119,8 @@ def _replace_limits() -> None:
         real_set(kind, (min(limits[0], hard), hard) if kind == files else limits)
 
     real_set(files, (DESCRIPTORS_DEFAULT, hard))
-    resource.getrlimit, resource.setrlimit = getrlimit, setrlimit
+    resource.getrlimit = getrlimit
+    resource.setrlimit = setrlimit
 
 
 def _replace_socket_options() -> None:

@@ -20,8 +20,10 @@ class MemoryClient:
         loop = asyncio.get_running_loop()
         self._protocol = ClientProtocol(ClientConnection("localhost", is_tls=False))
         connection = Connection(port.server, ConnectionInfo(certificate_names=certificate_names))
-        near, far = _MemoryTransport(loop, self._protocol), _MemoryTransport(loop, connection)
-        near.other, far.other = far, near
+        near = _MemoryTransport(loop, self._protocol)
+        far = _MemoryTransport(loop, connection)
+        near.other = far
+        far.other = near
         connection.connection_made(far)
         self._protocol.connection_made(near)
 

@@ -21,7 +21,8 @@ EPHEMERAL = Path("/proc/sys/net/ipv4/ip_local_port_range")
 #: IANA's ephemeral port range, which other operating systems use.
 EPHEMERAL_ELSEWHERE = range(49152, 65536)
 #: Lower ports belong to well-known services.
-PORT_LOW, PORT_END = 10000, 65536
+PORT_LOW = 10000
+PORT_END = 65536
 #: Left free, so that the Procfile can run beside the tests.
 PORTS_OF_PROCFILE = frozenset({22379, 22380, 32379, 32380})
 #: Enough for any one test, and few enough that every worker on a large machine gets a block.

@@ -29,7 +29,8 @@ ROOT = Path(__file__).resolve().parents[2]
 #: The name under which the benchmarks import the deadline.
 READY_DEADLINE_S = DEADLINE_S
 #: The polling interval is a tenth of the time waited so far, within these limits.
-POLL_MIN_S, POLL_MAX_S = 0.01, 0.1
+POLL_MIN_S = 0.01
+POLL_MAX_S = 0.1
 #: A short election timeout, because a lone etcd waits that long before it elects itself (by default
 #: a second). It also determines the minimum lease TTL.
 ALONE = ("--heartbeat-interval=20", "--election-timeout=100")
@@ -205,7 +206,8 @@ class Member:
             self._process = self._begin(log)
 
     def _begin(self, log: IO[bytes]) -> "subprocess.Popen[bytes] | templates.Adopted":
-        command, usual = self.arguments(), Kind.ETCDPY.command()
+        command = self.arguments()
+        usual = Kind.ETCDPY.command()
         if self.has_own_session and command[: len(usual)] == usual:
             return templates.start(
                 command,

@@ -130,7 +130,8 @@ class Wire:
     def read_exactly(self, size: int) -> bytes:
         while len(self.unread) < size:
             self._fill()
-        data, self.unread = self.unread[:size], self.unread[size:]
+        data = self.unread[:size]
+        self.unread = self.unread[size:]
         return data
 
     def _fill(self) -> None:

@@ -13,7 +13,9 @@ from tests.harness.process import ROOT
 RELEASES = ROOT / "build" / "releases"
 
 #: The previous release, with which mixed clusters and rollbacks are tested.
-PREVIOUS, PREVIOUS_VERSION, PREVIOUS_LEVEL = "fcb3fe82", "0.8.0", 9
+PREVIOUS = "fcb3fe82"
+PREVIOUS_VERSION = "0.8.0"
+PREVIOUS_LEVEL = 9
 
 # Tests run the earlier ones for the data that they write, or for a route that they lack.
 #: The last one that drops large rows from snapshots; it writes format 4.

@@ -33,9 +33,11 @@ VERSION = "4.18"
 INSTALLED = ROOT / "build" / f"seaweedfs-{VERSION}"
 READY_DEADLINE_S = scaled(90)
 BUCKET = "backups"
-ACCESS_KEY, SECRET_KEY = "test-writer", "test-writer-secret"
+ACCESS_KEY = "test-writer"
+SECRET_KEY = "test-writer-secret"
 #: A second identity, which may only list and read.
-READER_ACCESS_KEY, READER_SECRET_KEY = "test-reader", "test-reader-secret"
+READER_ACCESS_KEY = "test-reader"
+READER_SECRET_KEY = "test-reader-secret"
 _SERVICES = ("master", "volume", "filer", "s3")
 _RECEIVED = "SeaweedFS_s3_bucket_traffic_received_bytes_total"
 

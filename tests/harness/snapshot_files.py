@@ -28,7 +28,8 @@ WRITES = (
 
 def history(seed: int) -> Session:
     """Return a session after a random series of writes and compactions."""
-    session, generator = Session(), RandomRequests(seed)
+    session = Session()
+    generator = RandomRequests(seed)
     for _ in range(generator.random.choice([0, 3, 60])):
         kind, draw = generator.random.choice(WRITES)
         request = draw(generator)

@@ -19,7 +19,8 @@ import psutil
 STALL_S = 3.0
 #: The range of the time between two stalls. On average, one begins every ten seconds.
 REST_S = (2.0, 12.0)
-ADD, DROP = b"add", b"drop"
+ADD = b"add"
+DROP = b"drop"
 
 
 class Staller:

@@ -45,7 +45,9 @@ def stalled_members(pytestconfig: pytest.Config) -> Iterator[None]:
 
 
 def _report_members(channel: socket.socket, patches: pytest.MonkeyPatch) -> None:
-    launch, send_signal, lock = Member.launch, Member.send_signal, threading.Lock()
+    launch = Member.launch
+    send_signal = Member.send_signal
+    lock = threading.Lock()
 
     def tell(verb: bytes, member: Member) -> None:
         if member.kind is Kind.ETCDPY:

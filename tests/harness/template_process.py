@@ -20,12 +20,15 @@ from tests.harness.child import tie
 REQUEST_BYTES_MAX = 1 << 17
 _ADOPTION_POLL_S = 0.0005
 CLONE_NEWNS = 0x20000
-MS_BIND, MS_REC, MS_PRIVATE = 1 << 12, 1 << 14, 1 << 18
+MS_BIND = 1 << 12
+MS_REC = 1 << 14
+MS_PRIVATE = 1 << 18
 
 
 def main() -> None:
     """Fork for each request. Return only in the new member process, which runs the command."""
-    parent, channel = int(sys.argv[1]), socket.socket(fileno=int(sys.argv[2]))
+    parent = int(sys.argv[1])
+    channel = socket.socket(fileno=int(sys.argv[2]))
     tie(parent)
     clock.install()
     _load()

@@ -7,7 +7,8 @@ from tests.harness.acceptor_stream import AcceptorStream
 
 SEED = 0x1234
 HEAD = b"HTTP/1.1 101 Switching Protocols\r\nUpgrade: etcdpy-peer\r\nX-Etcdpy-Stream: 1234\r\n\r\n"
-MESSAGE, PONG = (FrameKind.MESSAGES, b"m" * 300), (FrameKind.PONG, b"12345678")
+MESSAGE = (FrameKind.MESSAGES, b"m" * 300)
+PONG = (FrameKind.PONG, b"12345678")
 
 
 def encode_frames(*frames: Frame) -> bytes:
@@ -21,7 +22,8 @@ def decode_frames(data: bytes) -> list[Frame]:
 
 
 def test_everything_passes_without_a_cut_however_it_is_chunked() -> None:
-    stream, passed = AcceptorStream(), b""
+    stream = AcceptorStream()
+    passed = b""
     data = HEAD + encode_frames(PONG, MESSAGE, PONG)
     for start in range(0, len(data), 7):
         passed += stream.take(data[start : start + 7])

@@ -50,7 +50,8 @@ def two(tmp_path: Path) -> Iterator[tuple[PortBlocks, PortBlocks]]:
 
 def test_two_processes_never_get_the_same_port(two: tuple[PortBlocks, PortBlocks]) -> None:
     one, other = two
-    mine, theirs = {one.draw()}, {other.draw()}
+    mine = {one.draw()}
+    theirs = {other.draw()}
     mine |= {one.draw() for _ in range(3 * BLOCK_PORTS)}
     theirs |= {other.draw() for _ in range(3 * BLOCK_PORTS)}
     assert len(mine) > BLOCK_PORTS // 2

@@ -48,7 +48,8 @@ class AnonymousClient(Background):
     def __init__(self, member: Member, secret: bytes) -> None:
         """No response may contain `secret`."""
         super().__init__()
-        self._member, self._secret = member, secret
+        self._member = member
+        self._secret = secret
         metrics_url = f"http://127.0.0.1:{free_port()}"
         self.flags = (f"--listen-metrics-urls={metrics_url}", "--discovery-service")
         self._urls = {"client": member.client_url, "peer": member.peer_url, "metrics": metrics_url}
@@ -85,9 +86,11 @@ class AnonymousClient(Background):
             await asyncio.sleep(PAUSE_S if all(responses) else POLL_S)
 
     async def _send_round(self) -> list[Response | None]:
-        client, self._sent_count = Client(self._member.client_url), 0
+        client = Client(self._member.client_url)
+        self._sent_count = 0
         tasks = [asyncio.ensure_future(one) for one in self._list_requests(client)]
-        sent, responses = self._member.directory / SENT_FILE, asyncio.gather(*tasks)
+        sent = self._member.directory / SENT_FILE
+        responses = asyncio.gather(*tasks)
         while not (responses.done() or self._ending.is_set()):
             if self._sent_count == len(tasks):
                 sent.touch()

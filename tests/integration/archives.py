@@ -97,7 +97,8 @@ class StoredMember(Member):
 
     def call_v3(self, method: str, request: Message, kind: type[M]) -> M:
         """Call `Service/Method`, and retry until the cluster's feature level allows it."""
-        path, message = f"/etcdserverpb.{method}", request.SerializeToString()
+        path = f"/etcdserverpb.{method}"
+        message = request.SerializeToString()
         replies: list[bytes] = []
         # With v2's authentication on, v3's users and alarms need its root.
         metadata = [(b"authorization", b"Basic " + base64.b64encode(ROOT.encode()))]
@@ -129,7 +130,8 @@ class StoredMember(Member):
         users = self.call_v3("Auth/UserList", rpc.AuthUserListRequest(), rpc.AuthUserListResponse)
         if not users.users:
             return {}
-        user, role = rpc.AuthUserGetRequest(name="ann"), rpc.AuthRoleGetRequest(role="apps")
+        user = rpc.AuthUserGetRequest(name="ann")
+        role = rpc.AuthRoleGetRequest(role="apps")
         responses = {
             "users": users,
             "user": self.call_v3("Auth/UserGet", user, rpc.AuthUserGetResponse),
@@ -196,7 +198,8 @@ def unpack(name: str, directory: Path) -> dict[str, Any]:
 
 def fill(member: StoredMember) -> None:
     """Write every kind of v2 data, before and after a snapshot."""
-    one, many = "/v2/keys/apps/one", "/v2/keys/apps/many"
+    one = "/v2/keys/apps/one"
+    many = "/v2/keys/apps/many"
     member.request_as("PUT", one, {"value": "1"})
     member.request_as("PUT", one, {"value": "grüße\n\0", "prevValue": "1"})
     member.request_as("PUT", "/v2/keys/apps/long", {"value": "long " * 500})

@@ -272,18 +272,21 @@ class Round:
 
     def run(self) -> Tally:
         """Inject the planned faults while clients use the cluster, then check the history."""
-        plan, source = self._plan, random.Random(self._plan.label)
+        plan = self._plan
+        source = random.Random(self._plan.label)
         injector = Nemesis(
             self._cluster, source, self._record, plan.snapshot_count, plan.tail_count
         )
-        self._floods, self._fault_counts = injector.floods, injector.counts
+        self._floods = injector.floods
+        self._fault_counts = injector.counts
         self.begin()
         if self._plan.awaits_v3:
             wait_until(self._clients.robust.acknowledged_count, DEADLINE_S, "v3 is served")
         for strike in self._plan.strikes:
             time.sleep(strike.delay_s)
             injector.strike(strike.faults, strike.hold_s)
-        work_count, work_min = self._clients.work_count, self._plan.work_min
+        work_count = self._clients.work_count
+        work_min = self._plan.work_min
         wait_until(lambda: work_count() >= work_min, DEADLINE_S, "enough work to judge")
         if work_min and plan.has_leases:
             held = self._clients.robust.history.held_until_s
@@ -357,7 +360,8 @@ class Round:
     # The checks
 
     def _check_history(self, watches: Sequence[Watch], term: int) -> Tally:
-        record, cluster = self._record, self._cluster
+        record = self._record
+        cluster = self._cluster
         faults = [*record.faults, *self._end_and_recover()]
         robust = self._clients.robust
         v3 = robust.history.counts()
@@ -450,7 +454,8 @@ def first_trace(log: str) -> str:
 
 
 def _files(top: dict[str, Any]) -> list[tuple[str, dict[str, Any]]]:
-    files, waiting = [], [top]
+    files = []
+    waiting = [top]
     while waiting:
         node = waiting.pop()
         if node.get("dir"):

@@ -54,7 +54,8 @@ class _Writer(threading.Thread):
         if response.status not in (200, 201):
             raise ConnectionError(response.status)
         self.acknowledged += 1
-        self.index, self.value = response.json()["node"]["modifiedIndex"], value
+        self.index = response.json()["node"]["modifiedIndex"]
+        self.value = value
 
 
 class Flood:
@@ -64,7 +65,8 @@ class Flood:
     """
 
     def __init__(self, urls: Sequence[str], count: int, label: str, size_bytes: int = 0) -> None:
-        share, padding = -(-count // CONNECTIONS), "x" * size_bytes
+        share = -(-count // CONNECTIONS)
+        padding = "x" * size_bytes
         self._writers = [_Writer(urls, i, share, label, padding) for i in range(CONNECTIONS)]
 
     @property

@@ -22,7 +22,10 @@ class RequestSender(threading.Thread):
     def __init__(self, url: str, path: str, count: int, status: tuple[int, ...]) -> None:
         super().__init__(daemon=True)
         self.problem = ""
-        self._url, self._path, self._count, self._status = url, path, count, status
+        self._url = url
+        self._path = path
+        self._count = count
+        self._status = status
         self.start()
 
     def run(self) -> None:

@@ -101,7 +101,8 @@ def missing_backup_directory(directory: Path, prepare: Prepare) -> Iterator[Scen
 
 @contextmanager
 def unknown_certificate(directory: Path, prepare: Prepare) -> Iterator[Scene]:
-    files, other = Files.make(directory / "tls"), Files.make(directory / "other")
+    files = Files.make(directory / "tls")
+    other = Files.make(directory / "other")
     member = SecureMember(Kind.ETCDPY, directory, SNAPSHOTS, *files.flags(), tls=files.context())
     unknown = client_context(files.authority, other.client)
 

@@ -24,7 +24,8 @@ from tests.integration.v2_record import Record
 
 INSTALLED = "finished applying incoming snapshot"
 #: The number of writes while a busy leader is killed, and how many of them precede the kill.
-BUSY_COUNT, BUSY_BEFORE = 600, (50, 400)
+BUSY_COUNT = 600
+BUSY_BEFORE = (50, 400)
 FLOOD_SIZES_BYTES = (0, 0, 5000)
 CLOCK_JUMP_S = 3600.0
 
@@ -207,7 +208,8 @@ class Nemesis:
     @contextmanager
     def _kill_busy_leader(self) -> Iterator[None]:
         """Kill the leader during large batches of writes that arrive through any member."""
-        leader, before = self._leader(), self._random.randrange(*BUSY_BEFORE)
+        leader = self._leader()
+        before = self._random.randrange(*BUSY_BEFORE)
         with self._flood(self._cluster.client_urls, BUSY_COUNT) as flood:
             wait_until(lambda: flood.acknowledged >= before, DEADLINE_S, "a busy leader")
             with self._kill([leader]):

@@ -32,7 +32,9 @@ class Rpc(NamedTuple):
 
 
 #: A lease with the key `KEY`, and an election in which that key leads.
-LEASE, ELECTION, KEY = 77, "z", "z/1"
+LEASE = 77
+ELECTION = "z"
+KEY = "z/1"
 _NO_LEASE = 99
 _NO_LEADER = {"leader": {"name": ELECTION, "key": "z/9", "rev": 1, "lease": _NO_LEASE}}
 _ABSENT = "absent"

@@ -77,7 +77,8 @@ class Workload:
 
     def __init__(self, cluster: Cluster, seed: str) -> None:
         self.observed = Observed(watched={"Watch": [], "AsyncWatch": []})
-        self.writes_end, self.watches_end = threading.Event(), threading.Event()
+        self.writes_end = threading.Event()
+        self.watches_end = threading.Event()
         self._cluster = cluster
         self._random = random.Random(seed)
         self._numbers = itertools.count()
@@ -206,7 +207,8 @@ def _record(changes: list[Change], event: etcdpy.Event | None) -> None:
 
 def run_round(kind: Kind, directory: Path, plan: Plan) -> Counter[str]:
     """Run the faults of `plan` on a new cluster; return the tally. Raises: RoundFailedError."""
-    options, seed = plan.options, plan.label
+    options = plan.options
+    seed = plan.label
     with Cluster(
         kind, directory, plan.size, *options, links=True, clocks=True, seed=seed, steady=False
     ) as c:
@@ -218,7 +220,8 @@ def run_round(kind: Kind, directory: Path, plan: Plan) -> Counter[str]:
 
 
 def _run(cluster: Cluster, plan: Plan) -> Counter[str]:
-    source, load = random.Random(plan.label), Workload(cluster, plan.label)
+    source = random.Random(plan.label)
+    load = Workload(cluster, plan.label)
     nemesis = Nemesis(cluster, source, Record(), plan.snapshot_count, plan.tail_count)
     observed = load.observed
     with ThreadPoolExecutor(6) as threads:

@@ -30,7 +30,8 @@ def find_faults(directories: Mapping[str, Path], applied: int) -> list[str]:
 
     A directory that cannot reach that state is always reported.
     """
-    digests, faults = {}, []
+    digests = {}
+    faults = []
     for name, path in directories.items():
         try:
             digests[name] = digest_at(path, applied)
@@ -58,7 +59,8 @@ def digest_at(path: Path, applied: int) -> str:
 
 
 def _replay(start: InitialState, applied: int) -> str:
-    storage, tree = start.storage, start.tree
+    storage = start.storage
+    tree = start.tree
 
     def apply_conf_change(change: ConfChange) -> bool:
         return apply_change(tree, change, start.cluster_id) is None

@@ -57,7 +57,8 @@ class Ending:
 
     def write(self) -> None:
         """Write, wait until each member has a snapshot of it, and save a backup."""
-        random, reach = self._random, self._sizes.reach
+        random = self._random
+        reach = self._sizes.reach
         writes = [
             w for _ in range(self._sizes.series_count) for w in random.choice(SHAPES)(random, reach)
         ]

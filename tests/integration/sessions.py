@@ -116,7 +116,8 @@ class Session(threading.Thread):
             self._send(self._record.call(ask, key), "GET", path + "?quorum=true", None)
             return
         form: dict[str, str] = {}
-        prev_value, prev_index = None, 0
+        prev_value = None
+        prev_index = 0
         if seen is not None and ask in (OperationKind.SWAP, OperationKind.COMPARE_DELETE):
             choice = self._random.randrange(3)
             if choice != 1:

@@ -240,7 +240,8 @@ def test_each_client_can_pass_v2s_credentials(tmp_path, caplog):
 
 
 def test_a_client_certificate_identifies_v2s_root(tmp_path):
-    files, path = Files.make(tmp_path), tmp_path / "backup.db"
+    files = Files.make(tmp_path)
+    path = tmp_path / "backup.db"
     pairs = {name: files.authority.issue(name, name) for name in ("root", "bob")}
     tls = client_context(files.authority, pairs["root"])
     with SecureMember(Kind.ETCDPY, tmp_path, *files.flags(), *FAST_HASHES, tls=tls) as member:

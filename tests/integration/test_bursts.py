@@ -31,7 +31,8 @@ pytestmark = pytest.mark.soak
 MB = 1_000_000
 DEADLINE_S = scaled(120)
 OVERLOADED = ("etcdserver: request timed out", "etcdserver: too many requests")
-PUT, RANGE = "/etcdserverpb.KV/Put", "/etcdserverpb.KV/Range"
+PUT = "/etcdserverpb.KV/Put"
+RANGE = "/etcdserverpb.KV/Range"
 
 
 @pytest.fixture(scope="module")
@@ -49,7 +50,8 @@ def peak_bytes(server: Member) -> int:
 @contextmanager
 def measured(server: Member, growth_bytes_max: int) -> Iterator[None]:
     """Report the time and peak memory of a case, and check the memory of etcdpy."""
-    began_s, before_bytes = time.monotonic(), peak_bytes(server)
+    began_s = time.monotonic()
+    before_bytes = peak_bytes(server)
     try:
         yield
     finally:
@@ -162,7 +164,8 @@ def test_watchers_that_do_not_read(launch: Launcher) -> None:
     options = [("grpc.use_local_subchannel_pool", 1), ("grpc.http2.bdp_probe", 0)]
     if server.kind is Kind.ETCD:  # it sends the whole history in one response
         options.append(("grpc.max_receive_message_length", -1))
-    address, streams = f"127.0.0.1:{server.client_port}", []
+    address = f"127.0.0.1:{server.client_port}"
+    streams = []
     with ExitStack() as stack, measured(server, 300 * MB):
         for _ in range(6):
             channel = stack.enter_context(grpc.insecure_channel(address, options))

@@ -115,7 +115,8 @@ def test_v2_auth_guards_the_cluster_wide_methods_of_v3(with_v2_auth):
 
 
 def test_v2_root_can_use_the_v3_methods_with_a_password(with_v2_auth):
-    member, root = with_v2_auth, "--user=root:two"
+    member = with_v2_auth
+    root = "--user=root:two"
     added = succeed(member, root, "member", "add", "m", "--learner", f"--peer-urls={UNUSED_URL}")
     assert len(members_of(member)) == 2
     succeed(member, root, "member", "remove", added.split()[1])
@@ -155,7 +156,8 @@ def test_a_client_certificate_identifies_root_in_both_directions(tmp_path):
     ca = files.authority.path
 
     def ctl(name, api, arguments):
-        cert, key = pairs[name].cert, pairs[name].key
+        cert = pairs[name].cert
+        key = pairs[name].key
         flags = {
             "2": (f"--ca-file={ca}", f"--cert-file={cert}", f"--key-file={key}"),
             "3": (f"--cacert={ca}", f"--cert={cert}", f"--key={key}"),

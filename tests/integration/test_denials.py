@@ -44,7 +44,8 @@ def audited(auth_setup: AuthSetup) -> Audited:
 
 
 def test_every_denied_rpc_has_its_reason(auth_setup: AuthSetup, audited: Audited) -> None:
-    script, expected = Script(), []
+    script = Script()
+    expected = []
     script.saved["peer_url"] = auth_setup.member.peer_url
     audited.take()
     with grpc.insecure_channel(audited.address) as channel:

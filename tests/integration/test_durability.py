@@ -31,7 +31,8 @@ from tests.robustness import Traffic
 pytest_plugins = ("tests.harness.plugin",)
 
 WRITERS = 8
-V3_TRAFFIC, V3_PACE_S = Traffic(3, kept_revisions=100, has_progress=False), 0.01
+V3_TRAFFIC = Traffic(3, kept_revisions=100, has_progress=False)
+V3_PACE_S = 0.01
 LOAD_S = (0.1, 0.8)
 HISTORY = 1000
 # From several snapshots per round to none at all.
@@ -54,7 +55,8 @@ class Round:
 def draw_round(label: str, source: random.Random) -> Round:
     ending = signal.SIGTERM if source.random() < 0.2 else signal.SIGKILL
     starting = source.uniform(0.05, 0.6) if source.random() < 0.25 else None
-    load_s, snapshot_count = source.uniform(*LOAD_S), source.choice(SNAPSHOT_COUNTS)
+    load_s = source.uniform(*LOAD_S)
+    snapshot_count = source.choice(SNAPSHOT_COUNTS)
     return Round(label, load_s, ending, snapshot_count, starting)
 
 
@@ -118,7 +120,8 @@ def run_rounds(member: Member, seed: str, rounds: int) -> None:
     source = random.Random(seed)
     start(member, source.choice(SNAPSHOT_COUNTS))
     make_counters(member)
-    before, targets = read_tree(member.client_url), [Target(member.name, member.client_url)]
+    before = read_tree(member.client_url)
+    targets = [Target(member.name, member.client_url)]
     traffic = V3_TRAFFIC
     if member.kind is Kind.ETCD and not is_at_least("3.5.16"):
         # Its watches miss a deletion at the compacted revision.

@@ -131,7 +131,8 @@ def test_etcdctl_names_the_certificate_that_fails(tmp_path: Path) -> None:
 
 def test_the_gauge_follows_the_certificates_in_use(tmp_path: Path) -> None:
     files = Files.make(tmp_path / "files")
-    bundle, server = files.authority.path, files.server
+    bundle = files.authority.path
+    server = files.server
     expected = {bundle: expiry_of(bundle), server.cert: expiry_of(server.cert)}
     for days in (-1, 5000):  # neither has issued the member's certificate
         other = Authority(tmp_path, f"ca {days}", days=days)
@@ -150,7 +151,8 @@ def test_the_gauge_follows_the_certificates_in_use(tmp_path: Path) -> None:
 
 
 def test_the_gauge_omits_what_nobody_verifies(tmp_path: Path) -> None:
-    flags, tls = ["--auto-tls", "--peer-auto-tls"], client_context(None)
+    flags = ["--auto-tls", "--peer-auto-tls"]
+    tls = client_context(None)
     with SecureMember(Kind.ETCDPY, tmp_path, *flags, tls=tls, has_peer_tls=True) as member:
         member.start()
         assert [path.parent.name for path in gauges_of(member)] == ["client"]

@@ -36,7 +36,8 @@ from tests.sizes.writes import Reach
 HOLD_S = 0.8
 #: Longer pauses than in the campaign, because the clients use more CPU time than the faults.
 SHORT_PAUSE_S = 0.15
-SNAPSHOT_COUNT, TAIL_COUNT = 150, 150
+SNAPSHOT_COUNT = 150
+TAIL_COUNT = 150
 OPTIONS = (*FAST, "--strict-reconfig-check=false", "--snapshot-count", str(SNAPSHOT_COUNT))
 SHORT_SIZES = Sizes(2, Reach(256 * 1024, 2 << 20, key_count=1_024, request_count=64))
 

@@ -32,7 +32,8 @@ from tests.harness.proxy import GrpcProxy
 from tests.harness.secure import Files, SecureMember
 
 #: Leases: the first holds the lock and leads the election named `taken`.
-HOLDER, WAITER = 1, 2
+HOLDER = 1
+WAITER = 2
 LARGE = b"v" * 1_000_000
 #: Larger than the socket buffers, so that a client that does not read blocks the server.
 LARGE_KEYS = 6

@@ -89,7 +89,8 @@ def test_every_write_that_a_stopping_follower_applies_is_acknowledged(tmp_path: 
                 acknowledged.append(value)
 
     with Cluster(Kind.ETCDPY, tmp_path, 3, steady=True) as cluster, ThreadPoolExecutor(16) as pool:
-        follower, leader = cluster.start().followers()[0], cluster.leader()
+        follower = cluster.start().followers()[0]
+        leader = cluster.leader()
         writers = [pool.submit(write, follower, client) for client in range(16)]
         wait_until(lambda: len(acknowledged) > 200, DEADLINE_S, "some writes")
         follower.stop()

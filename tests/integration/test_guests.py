@@ -204,7 +204,8 @@ def snapshot_of(guest: Guest, term: int, rows: Sequence[Any]) -> bytes:
     head = encode_messages([Message(MessageKind.SNAPSHOT, guest.to, GUEST_ID, term, snapshot=meta)])
     packed = b"".join(map(msgpack.packb, rows))
     foot = msgpack.packb([len(rows), 1, len(packed)])
-    body, crc = b"", 0
+    body = b""
+    crc = 0
     for kind, count, data in ((1, 0, head), (2, len(rows), packed), (3, 0, foot)):
         covered = struct.pack("<III", kind, count, len(data))
         crc = crc32(data, crc32(covered, crc))

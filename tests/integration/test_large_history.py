@@ -9,7 +9,8 @@ from tests.harness.optional_names import WITHOUT_OPTIONAL
 from tests.harness.prelude import PreludeMember
 from tests.harness.process import Kind, Member
 
-LARGE_COUNT, LARGE_BYTES = 24, 1 << 20
+LARGE_COUNT = 24
+LARGE_BYTES = 1 << 20
 #: The newest revisions always stay in memory, so the large ones must be older than these.
 SMALL_COUNT = 150
 #: The snapshot names all large values, so a restart finds them only in the version files.

@@ -48,7 +48,8 @@ HOURLY_BY_ROW = {"grpc_proxy_without_members": HOURLY._replace(log_lines=4_000)}
 
 
 def _measure(scene: Scene) -> Usage:
-    process, disk_bytes = psutil.Process(scene.server.pid), 0
+    process = psutil.Process(scene.server.pid)
+    disk_bytes = 0
     for path in scene.server.data_dir.rglob("*"):
         with suppress(FileNotFoundError):
             disk_bytes += path.stat().st_size
@@ -60,7 +61,8 @@ def _measure(scene: Scene) -> Usage:
 
 def _run_for(scene: Scene, duration_s: float) -> int:
     """Take steps at a steady rate, and return their number."""
-    began_s, count = time.monotonic(), 0
+    began_s = time.monotonic()
+    count = 0
     while time.monotonic() - began_s < duration_s:
         scene.step()
         count += 1
@@ -71,7 +73,8 @@ def _run_for(scene: Scene, duration_s: float) -> int:
 def _hold(scene: Scene) -> tuple[Usage, str]:
     """Return the growth after the warm-up, and a description of it."""
     _run_for(scene, DURATION_S / 3)
-    before, counted = _measure(scene), scene.count() if scene.count else 0
+    before = _measure(scene)
+    counted = scene.count() if scene.count else 0
     steps = _run_for(scene, DURATION_S * 2 / 3)
     growth = Usage(*(new - old for new, old in zip(_measure(scene), before, strict=True)))
     attempts = f", {scene.count() - counted} attempts" if scene.count else ""
@@ -91,7 +94,8 @@ def test_resources_stay_level(group, tmp_path):
         results = dict(zip(rows, pool.map(_hold, scenes), strict=True))
         for name, scene in zip(rows, scenes, strict=True):
             print(f"\n{name}: {results[name][1]}\n{scene.server.log_tail(2)}")
-    excesses, hours = [], DURATION_S * 2 / 3 / 3600
+    excesses = []
+    hours = DURATION_S * 2 / 3 / 3600
     for name in GROUPS[group]:
         control, _ = results["all_members_up" if name == "member_down" else "healthy"]
         rates = HOURLY_BY_ROW.get(name, HOURLY)

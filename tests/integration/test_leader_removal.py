@@ -46,7 +46,8 @@ def test_another_member_leads_before_the_removal_is_applied(tmp_path, first, sec
 @pytest.mark.soak
 def test_the_removal_proceeds_if_the_transfer_fails(tmp_path):
     with Cluster(Kind.ETCDPY, tmp_path, 3, LOOSE, steady=True) as cluster:
-        leader, followers = cluster.start().leader(), cluster.followers()
+        leader = cluster.start().leader()
+        followers = cluster.followers()
         # With equal logs, the leader chooses the lowest ID.
         target, other = sorted(followers, key=lambda member: int(member.id, 16))
         write_keys(leader)

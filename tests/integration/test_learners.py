@@ -68,7 +68,8 @@ def _can_vote(player: Player) -> bool:
 
 def test_only_the_leader_can_transfer_leadership(tmp_path: Path) -> None:
     with Cluster(Kind.ETCDPY, tmp_path, 3, steady=True) as cluster:
-        leader, follower = start(cluster).leader(), cluster.followers()[0]
+        leader = start(cluster).leader()
+        follower = cluster.followers()[0]
         request = rpc.MoveLeaderRequest(targetID=int(follower.id, 16)).SerializeToString()
         rejected = pytest.raises(grpc.RpcError, match="etcdserver: not leader")
         with Player(follower.client_url) as player, rejected:

@@ -25,7 +25,8 @@ from tests.harness.releases import PREVIOUS, unpack_release
 from tests.integration.storage.full_disks import await_reserve
 from tests.server.proxy.v2.serving import ProxyThread, url_of
 
-CLIENT_COUNT, TTL_S = 24, 10
+CLIENT_COUNT = 24
+TTL_S = 10
 
 
 def etcdctl(member: Member, *words: str) -> tuple[int, str]:

@@ -12,7 +12,8 @@ from tests.conformance.v3.player import Player
 from tests.harness.deadlines import scaled
 from tests.harness.process import Kind, Member, wait_until
 
-KEY_COUNT, VALUE_BYTES = 6_000, 20_000
+KEY_COUNT = 6_000
+VALUE_BYTES = 20_000
 
 
 @pytest.mark.soak

@@ -62,7 +62,8 @@ def has_moved(member: Member) -> bool:
 
 def restore(member: Member, directory: Path, *options: str) -> None:
     """Restore a backup with the key `restored` into `directory`, with the member's release."""
-    session, backup = Session(), directory.with_suffix(".db")
+    session = Session()
+    backup = directory.with_suffix(".db")
     session.write(command.PUT, rpc.PutRequest(key=b"restored", value=VALUE).SerializeToString())
     through_a_file(session, backup)
     arguments = [

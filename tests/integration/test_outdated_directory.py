@@ -23,7 +23,8 @@ def reasons_of(member: Member) -> list[str]:
 def test_an_older_copy_is_rejected_with_a_reason_and_replaced(tmp_path: Path) -> None:
     with Cluster(Kind.ETCDPY, tmp_path, 3, "--strict-reconfig-check=false", steady=True) as cluster:
         cluster.start()
-        outdated, copy = cluster.followers()[0], tmp_path / "copy"
+        outdated = cluster.followers()[0]
+        copy = tmp_path / "copy"
         outdated.stop()
         shutil.copytree(outdated.data_dir, copy)
         cluster.restart()

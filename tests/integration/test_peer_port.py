@@ -33,7 +33,8 @@ from tests.integration.peer_streams import open_stream, seed_of
 ROUNDS = 5
 HALF_OPEN = 100
 WRITES_AFTER = 20
-UNKNOWN_ID, GUEST_ID = 0xBAD, 0xBAD01
+UNKNOWN_ID = 0xBAD
+GUEST_ID = 0xBAD01
 # The expected log lines, as a substring and a count, regardless of the number of rounds.
 LINES = {
     "request cluster ID mismatch": 1,

@@ -39,7 +39,8 @@ def test_a_follower_that_was_down_while_the_leader_moved_rejoins(cluster: Cluste
 def test_writes_in_flight_survive_every_move(cluster: Cluster) -> None:
     """The writes are forwarded to the leader while its address or the follower's changes."""
     follower = cluster.followers()[0]
-    ending, statuses = threading.Event(), [201]
+    ending = threading.Event()
+    statuses = [201]
 
     def write() -> None:
         with Connection(follower.client_url) as connection:

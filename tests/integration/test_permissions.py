@@ -60,7 +60,8 @@ BODIES = {
 
 @pytest.fixture(scope="module", params=["v3", "v2"])
 def auth_setup(request, tmp_path_factory) -> Iterator[AuthSetup]:
-    metrics_url, tls_url = f"http://127.0.0.1:{free_port()}", f"https://127.0.0.1:{free_port()}"
+    metrics_url = f"http://127.0.0.1:{free_port()}"
+    tls_url = f"https://127.0.0.1:{free_port()}"
     directory = tmp_path_factory.mktemp(request.param)
     (directory / "token").write_text("a join token for this test")
     flags = ["--bcrypt-cost=4", "--discovery-service", "--log-level=debug", "--auto-repair"]
@@ -113,7 +114,8 @@ def routes(setup, port, form):
         status, text = form(forms.Request(number, method, target, headers, body))
         return status in REJECTING.get(needs, (401,)), f"{status} {text}"
 
-    number, index = urlsplit(setup.urls[port]).port, store_secrets(setup)
+    number = urlsplit(setup.urls[port]).port
+    index = store_secrets(setup)
     table = port if port in ROUTES else "client"
     rows = [row[1:] for row in http_requests() if row[0] == table]
     if table == "client":

@@ -29,7 +29,8 @@ def write_v2(member, count: int) -> None:
 def test_a_put_raises_the_alarm_and_a_deletion_does_not(tmp_path: Path, is_installed: bool) -> None:
     options = ("--snapshot-count=20", "--experimental-snapshot-catchup-entries=5")
     with Cluster(Kind.ETCDPY, tmp_path, 3, *options, steady=True) as cluster:
-        leader, follower = cluster.start().leader(), cluster.followers()[0]
+        leader = cluster.start().leader()
+        follower = cluster.followers()[0]
         wait_for_engine_level(leader)
         call(leader, "lease/grant", TTL=600)
         call(leader, "kv/put", key=b64encode(b"large").decode(), value="AAAA" * 100_000)

@@ -92,7 +92,8 @@ def take_snapshots(cluster: Cluster, member: ClusterMember) -> None:
 
 def test_the_mark_survives_snapshots_restarts_and_elections_with_auth(tmp_path: Path) -> None:
     with Cluster(Kind.ETCDPY, tmp_path, 3, *OPTIONS, "--bcrypt-cost=4") as cluster:
-        operator, owner = Operator(), cluster.start().leader()
+        operator = Operator()
+        owner = cluster.start().leader()
         manual, other = cluster.followers()
         wait_for_engine_level(owner)
         operator.enable_auth(owner)

@@ -26,7 +26,8 @@ def versions(url: str) -> dict[str, str]:
 
 def backup(member: Member) -> list[rpc.SnapshotResponse]:
     with Player(member.client_url) as player:
-        stream, parts = player.open("Maintenance/Snapshot"), []
+        stream = player.open("Maintenance/Snapshot")
+        parts = []
         stream.send(rpc.SnapshotRequest())
         stream.close()
         while not isinstance(part := stream.receive(), dict):

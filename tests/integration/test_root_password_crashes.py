@@ -18,7 +18,8 @@ from tests.harness.process import Kind, Member, wait_until
 from tests.integration.anonymous_client import SENT_FILE, AnonymousClient
 from tests.integration.permissions import KEY, LEASE
 
-PASSWORD, VALUE = "hunter2", "confidential"
+PASSWORD = "hunter2"
+VALUE = "confidential"
 READY = "ready to serve client requests"
 #: The member begins once the anonymous requests wait, and is killed after so many proposals.
 KILL_AFTER = """
@@ -91,7 +92,8 @@ def test_a_member_that_is_killed_after_each_step_serves_no_anonymous_request(tmp
         member.stop()
         shutil.copytree(member.data_dir, tmp_path / "open")
         doomed = PreludeMember(Kind.ETCDPY, member.directory)
-        doomed.client_port, doomed.peer_port = member.client_port, member.peer_port
+        doomed.client_port = member.client_port
+        doomed.peer_port = member.peer_port
         with AnonymousClient(member, VALUE.encode()) as anonymous, doomed:
             member.options = doomed.options = (*flags, *protecting(tmp_path, anonymous))
             for number in count(1):

@@ -103,7 +103,9 @@ def test_unread_watches_block_no_writes_and_miss_no_events(
     tmp_path: Path, record_property: Callable[[str, object], None]
 ) -> None:
     """Each of a thousand watches later gets all of its events, or a compaction error."""
-    writes, streams, per_client = 50_000, 1000, 50
+    writes = 50_000
+    streams = 1000
+    per_client = 50
 
     async def read_events(stream: Stream, last: int) -> None:
         """Read the events up to `last` in order, or the compaction error."""
@@ -121,7 +123,8 @@ def test_unread_watches_block_no_writes_and_miss_no_events(
         raise AssertionError(f"ended at {expected}: {stream.status}")
 
     async def run(member: Member) -> None:
-        process, writer = psutil.Process(member.pid), Client(member.client_url)
+        process = psutil.Process(member.pid)
+        writer = Client(member.client_url)
         clients = [Client(member.client_url) for _ in range(streams // per_client)]
         first = await put(writer, "k")
         watching = [await watch(client, first) for client in clients for _ in range(per_client)]
@@ -147,7 +150,8 @@ def test_cut_streams_leave_nothing_behind(tmp_path: Path) -> None:
     """Ten thousand watches are closed with their connections, at random moments."""
 
     async def run(member: Member) -> None:
-        process, source = psutil.Process(member.pid), random.Random(19)
+        process = psutil.Process(member.pid)
+        source = random.Random(19)
 
         async def cut(_: int) -> None:
             client = Client(member.client_url)
@@ -156,7 +160,8 @@ def test_cut_streams_leave_nothing_behind(tmp_path: Path) -> None:
             await asyncio.sleep(source.random() * 0.02)
             await client.close()
 
-        sizes, files = [], []
+        sizes = []
+        files = []
         for _ in range(3):
             await run_concurrently(range(350), cut)
             await asyncio.sleep(1.0)
@@ -173,7 +178,8 @@ def test_a_mass_expiry_of_leases_does_not_block_writes(
     tmp_path: Path, record_property: Callable[[str, object], None]
 ) -> None:
     """A new leader renews all leases at once, so they expire together while writes continue."""
-    count, ttl_s = 50_000, 60
+    count = 50_000
+    ttl_s = 60
 
     async def run(cluster: Cluster) -> None:
         client = Client(cluster.client_urls[0])
@@ -189,7 +195,9 @@ def test_a_mass_expiry_of_leases_does_not_block_writes(
         await client.close()
         await asyncio.to_thread(cluster.leader)
         client = Client(cluster.running[0].client_url)
-        start_s, slowest_s, left = time.monotonic(), 0.0, count
+        start_s = time.monotonic()
+        slowest_s = 0.0
+        left = count
         while left:
             requested_s = time.monotonic()
             await put(client, "beside")

@@ -54,7 +54,8 @@ def test_retries_do_not_pile_up_at_a_stalled_leader(
     with Cluster(Kind.ETCDPY, tmp_path, 3, "--election-timeout=1000") as cluster:
         leader = cluster.start().leader()
         addresses = [f"127.0.0.1:{one.client_port}" for one in cluster.followers()]
-        words, pipe = [str(program), str(RENEWAL_COUNT), *addresses], subprocess.PIPE
+        words = [str(program), str(RENEWAL_COUNT), *addresses]
+        pipe = subprocess.PIPE
         with subprocess.Popen(words, stdin=pipe, stdout=pipe, text=True) as clients:
             try:
                 assert clients.stdout.readline() == "granted\n"

@@ -115,7 +115,8 @@ def test_an_idle_connection_keeps_little_memory_after_a_large_request(tmp_path: 
             assert connection.request("PUT", path, value).status == 404
         return int(Path(f"/proc/{member.pid}/statm").read_text().split()[1]) * mmap.PAGESIZE
 
-    files, value = Files.make(tmp_path / "files"), {"value": "v" * 1_000_000}
+    files = Files.make(tmp_path / "files")
+    value = {"value": "v" * 1_000_000}
     member = SecureMember(Kind.ETCDPY, tmp_path, *files.flags(), tls=files.context())
     with member.start(), ExitStack() as stack:
         assert member.request("PUT", "/v2/keys/large", value).status == 201

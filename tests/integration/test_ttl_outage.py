@@ -52,7 +52,8 @@ def expired_after(member, index):
 def test_a_clock_that_was_ahead_for_a_moment_extends_no_later_renewal():
     with EtcdCluster(1) as etcd:
         server = etcd.members[0]
-        port, conditions = urlsplit(server.client_url).port, slot_of(server).conditions
+        port = urlsplit(server.client_url).port
+        conditions = slot_of(server).conditions
 
         def status(method, key, form=None):
             return ask(port, method, f"/v2/keys/{key}", form).status

@@ -19,7 +19,8 @@ KEY_COUNT = 100
 
 
 def test_a_member_starts_only_with_all_restored_keys(tmp_path: Path) -> None:
-    session, backup = Session(), tmp_path / "backup.db"
+    session = Session()
+    backup = tmp_path / "backup.db"
     for number in range(KEY_COUNT):
         put = rpc.PutRequest(key=b"%d" % number, value=b"x" * 10_000)
         session.write(command.PUT, put.SerializeToString())

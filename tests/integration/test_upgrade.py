@@ -21,7 +21,8 @@ from tests.integration.upgrades import (
 
 
 def test_a_rolling_upgrade_and_downgrade_under_load(tmp_path: Path) -> None:
-    previous, held = unpack_release(PREVIOUS), (f"--max-feature-level={PREVIOUS_LEVEL}",)
+    previous = unpack_release(PREVIOUS)
+    held = (f"--max-feature-level={PREVIOUS_LEVEL}",)
     with Clients() as clients, make_cluster(tmp_path, previous) as cluster:
         await_format(cluster.start(), PREVIOUS_LEVEL)
         load = Round(cluster, PLAN, clients)

@@ -23,7 +23,8 @@ from tests.integration.upgrades import restart_with
 
 @pytest.mark.parametrize("setup", ["token", "mutual TLS", "nginx"])
 def test_an_upgrade_and_its_rollback_lose_no_write(setup: str, tmp_path: Path) -> None:
-    previous, token = unpack_release(WITHOUT_WEBSOCKETS), tmp_path / "token"
+    previous = unpack_release(WITHOUT_WEBSOCKETS)
+    token = tmp_path / "token"
     token.write_text("0123456789abcdef" * 4)
     if setup == "mutual TLS":
         files = Files.make(tmp_path / "tls")
@@ -53,7 +54,8 @@ def start_nginx(cluster: Cluster, stack: ExitStack) -> None:
     program = shutil.which("nginx") or pytest.skip("nginx is not installed")
     page = (ROOT / "docs/reference/proxies.md").read_text()
     (location,) = re.findall(r"```text\n(location .*?)```", page, re.DOTALL)
-    servers, path = "", cluster.directory / "nginx.conf"
+    servers = ""
+    path = cluster.directory / "nginx.conf"
     for member in cluster.members:
         member.proxy_port = free_port()
         own = location.replace(":2380", f":{member.peer_port}")
@@ -67,7 +69,8 @@ def start_nginx(cluster: Cluster, stack: ExitStack) -> None:
 @contextmanager
 def writing(members: Sequence[Member]) -> Iterator[dict[str, Member]]:
     """Write through each member in turn, and yield which one has acknowledged each key."""
-    written, is_over = {}, threading.Event()
+    written = {}
+    is_over = threading.Event()
 
     def write() -> None:
         for number, member in enumerate(cycle(members)):

@@ -39,7 +39,8 @@ TTL_S = 4
 OUTAGE_S = TTL_S + 1
 RENEWED = [f"/v2/keys/renewed/{number}" for number in range(4)]
 #: Together, they exceed the 32 MiB of large values that the history keeps.
-LARGE_BYTES, LARGE_COUNT = 400_000, 90
+LARGE_BYTES = 400_000
+LARGE_COUNT = 90
 #: Long enough for an election on a busy machine.
 HELD_S = 15
 HELD = "/v2/keys/held"

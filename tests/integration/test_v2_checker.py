@@ -31,7 +31,8 @@ def watch(*seen: Event, began: int = 5, expected: int = 7, is_stream: bool = Fal
     path = "/k"
     one = Watch("w", Record(), list, path, is_recursive=True, is_stream=is_stream, seed="")
     one.seen = list(seen)
-    one.began, one.expected = began, expected
+    one.began = began
+    one.expected = expected
     return one
 
 
@@ -102,7 +103,8 @@ def test_a_watch_may_miss_events_outside_its_lifetime_or_reported_as_cleared() -
     history = two_writes()
     excused = watch(SECOND, began=1)
     excused.gaps = [(1, 6)]
-    late, early = watch(SECOND, began=6), watch(FIRST, expected=6)
+    late = watch(SECOND, began=6)
+    early = watch(FIRST, expected=6)
     assert faults(history, late, early, excused) == []
 
 
@@ -117,7 +119,9 @@ def test_an_unacknowledged_write_that_watches_saw_twice_is_found() -> None:
     third = Event(7, 7, "create", "/q/00000000000000000007", "x", 0)
     again = Event(8, 8, "create", "/q/00000000000000000008", "x", 0)
     queue = Watch("w", Record(), list, "/q", is_recursive=True, is_stream=False, seed="")
-    queue.began, queue.expected, queue.seen = 5, 9, [third]
+    queue.began = 5
+    queue.expected = 9
+    queue.seen = [third]
     assert faults(two_writes(), queue) == []
     queue.seen.append(again)
     assert faults(two_writes(), queue)

@@ -135,8 +135,10 @@ def test_etcdctl_prints_no_v2_warnings_against_real_etcd(tmp_path):
 
 
 def test_the_log_and_etcdctl_warn_while_only_one_api_requires_auth(tmp_path):
-    enabled, root = "Authentication Enabled\n", "--user=root:pw"
-    v2_is_open, v3_is_open = f"Warning: {V2_IS_OPEN}.\n", f"Warning: {V3_IS_OPEN}.\n"
+    enabled = "Authentication Enabled\n"
+    root = "--user=root:pw"
+    v2_is_open = f"Warning: {V2_IS_OPEN}.\n"
+    v3_is_open = f"Warning: {V3_IS_OPEN}.\n"
     with Member(Kind.ETCDPY, tmp_path, *FAST_HASHES) as member:
         member.start()
         for api in "23":

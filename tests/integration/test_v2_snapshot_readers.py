@@ -44,7 +44,8 @@ class Source(NamedTuple):
 
 def make_source(directory: Path, sources: Path) -> Source:
     """Put marks, dropped values and a renewed key into a snapshot and into a checkpoint."""
-    backup, saved = directory / "backup", directory / "saved.db"
+    backup = directory / "backup"
+    saved = directory / "saved.db"
     with Member(Kind.ETCDPY, directory, "--snapshot-count=600", "--max-snapshots=1") as member:
         member.sources = sources
         with member.start().connect() as connection:

@@ -81,7 +81,8 @@ def test_reads_and_watches_continue_across_an_installation(cluster: Cluster) -> 
         "replication",
     )
     leader, follower = cut_off(cluster)
-    old_files, installed_count = files_of(follower), follower.log_text().count(INSTALLED)
+    old_files = files_of(follower)
+    installed_count = follower.log_text().count(INSTALLED)
     with Player(follower.client_url) as player:
         watch = player.open("Watch/Watch")
         watch.send(rpc.WatchRequest(create_request={"key": b"k", "range_end": b"l"}))

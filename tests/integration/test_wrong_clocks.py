@@ -28,7 +28,8 @@ class Locks:
 
     def put(self, member, ttl_s):
         """Return a new key's path, and the range in which the error of its expiration lies."""
-        path, before_s = f"/v2/keys/{next(self._numbers)}", time.time()
+        path = f"/v2/keys/{next(self._numbers)}"
+        before_s = time.time()
         target = f"{path}?value=1&ttl={ttl_s}"
         node = self.cluster.request_any("PUT", target, through=[member]).json()["node"]
         start_s = datetime.fromisoformat(node["expiration"]).timestamp() - ttl_s
@@ -111,7 +112,8 @@ def test_a_member_starts_wrong_is_elected_and_outlives_a_voter(tmp_path, offset_
 
 def test_a_wrong_learner_has_no_vote(tmp_path):
     with Cluster(Kind.ETCDPY, tmp_path, 1, clocks=True) as cluster:
-        locks, learner = start(cluster), cluster.prepare()
+        locks = start(cluster)
+        learner = cluster.prepare()
         with Client(cluster.client_urls) as client:
             client.members.add([learner.peer_url], learner=True)
         cluster.configure_join(learner)
@@ -123,7 +125,8 @@ def test_a_wrong_learner_has_no_vote(tmp_path):
 
 def test_two_voters_that_disagree_are_late_but_never_early(tmp_path):
     with Cluster(Kind.ETCDPY, tmp_path, 2, clocks=True) as cluster:
-        locks, leader = start(cluster), cluster.leader()
+        locks = start(cluster)
+        leader = cluster.leader()
         for offset_s in (HOUR_S, -HOUR_S):
             leader.move_clock(offset_s)
             for member in cluster.members * 3:

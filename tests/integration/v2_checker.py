@@ -131,7 +131,8 @@ ACTIONS: Mapping[OperationKind, str] = {
 
 def _event_of(operation: Operation, response: Response) -> Event:
     """Return the event that an acknowledged write must have produced."""
-    index, prev = response.index, response.prev
+    index = response.index
+    prev = response.prev
     key = f"{QUEUE.decode()}/{index:020}"
     if not operation.key.startswith(QUEUE):
         key = operation.key.decode()
@@ -155,7 +156,8 @@ def watch_faults(watch: Watch, events_by_index: EventsByIndex) -> Iterator[str]:
     seen = [event.index for event in watch.seen]
     if seen == wanted:
         return
-    missed, extra = sorted(set(wanted) - set(seen)), sorted(set(seen) - set(wanted))
+    missed = sorted(set(wanted) - set(seen))
+    extra = sorted(set(seen) - set(wanted))
     shown = [events_by_index[index] for index in missed[:3]]
     yield f"{watch} missed {len(missed)}: {shown}; had {extra[:3]} too many; gaps {watch.gaps[:3]}"
 

@@ -41,7 +41,8 @@ class Event:
 
 def parse_event(body: dict[str, Any]) -> Event:
     """Parse an event of the API. Raises: KeyError if the object is not an event."""
-    node, before = body["node"], body.get("prevNode", {})
+    node = body["node"]
+    before = body.get("prevNode", {})
     return Event(
         node["modifiedIndex"],
         node["createdIndex"],

@@ -90,7 +90,8 @@ class Listeners:
                     listener.compacted = batch.compacted
                 elif self.requests.with_probability(0.1):
                     self.keys.hub.leave(watcher)
-                    watcher.since, listener.is_paused = batch.since, True
+                    watcher.since = batch.since
+                    listener.is_paused = True
                 else:
                     assert batch.revision >= listener.last_revision
                     listener.last_revision = batch.revision

@@ -27,7 +27,8 @@ class LoggedMachine:
         return self.replay(self.log[-1], len(self.log))
 
     def replay(self, data: bytes, index: int) -> Any:
-        command, result = self.keys.decode(data), Progress.UNFINISHED
+        command = self.keys.decode(data)
+        result = Progress.UNFINISHED
         assert command.encode() == data
         try:
             while isinstance(result, Progress):

@@ -72,7 +72,8 @@ class Model:
 
     def write(self, request: Any, do: Callable[[Any], Any]) -> Any:
         """Apply a request to a copy of the state, which becomes the next revision if it changed."""
-        self.new, self.new_events = dict(self.states[self.revision]), []
+        self.new = dict(self.states[self.revision])
+        self.new_events = []
         try:
             response = do(request)
             if self.new_events:
@@ -80,7 +81,8 @@ class Model:
                 self.states[self.revision] = self.new
                 self.events[self.revision] = self.new_events
         finally:
-            self.new, self.new_events = None, []
+            self.new = None
+            self.new_events = []
         response.header.revision = self.revision
         return response
 

@@ -43,7 +43,8 @@ def add_roles(twins: Twins, random: Random) -> None:
 
 
 def run(seed: int) -> None:
-    random, twins = Random(f"{seed}/sizes"), Twins(seed, slice_sizes=(500,))
+    random = Random(f"{seed}/sizes")
+    twins = Twins(seed, slice_sizes=(500,))
     if random.random() < 0.25:
         add_roles(twins, random)
         check_round_trips(twins.session.keys)

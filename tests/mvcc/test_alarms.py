@@ -137,7 +137,8 @@ def alarms_after(*steps: str) -> Alarms:
 def test_a_member_clears_only_alarms_that_no_operator_raised(
     steps: list[str], rows: list[Any]
 ) -> None:
-    alarms, loaded = alarms_after(*steps), Alarms()
+    alarms = alarms_after(*steps)
+    loaded = Alarms()
     assert alarms.rows(V3_ENGINE) == rows
     loaded.load(map(list, rows))
     assert (loaded.active, loaded.automatic) == (alarms.active, alarms.automatic)

@@ -18,7 +18,8 @@ LEASES = (1, 48, 127, 128, 2**63 - 1, -1, -(2**63))
 
 
 def filled(key_bytes: int) -> tuple[Store, list[bytes]]:
-    random, store = Random(1), Store()
+    random = Random(1)
+    store = Store()
     for id_ in LEASES:
         store.leases.add(Lease(id_, 5, 1))
     keys = [b"%05d" % n + bytes(random.randrange(key_bytes)) for n in range(BATCH_VERSIONS + 500)]
@@ -31,7 +32,8 @@ def filled(key_bytes: int) -> tuple[Store, list[bytes]]:
 
 
 def state_of(store: Store) -> list[object]:
-    queue, batches = store.engine.queue, []
+    queue = store.engine.queue
+    batches = []
     state = [store.checksum, store.size_bytes, store.revision, queue.size_bytes, queue.end]
     queue.complete_batch()
     while queue.has_batch:
@@ -55,7 +57,8 @@ def test_pages_leave_the_same_state_as_single_deletions(key_bytes: int) -> None:
 
 def random_puts(random: Random) -> list[PutRequest]:
     """Return puts that mostly qualify for the bulk path, and otherwise miss it for one reason."""
-    first, count = random.randrange(20_000), random.choice([BULK_PUTS_MIN, 30, 300])
+    first = random.randrange(20_000)
+    count = random.choice([BULK_PUTS_MIN, 30, 300])
     suffix = bytes(random.choice([0, 0, 122, 600]))
     puts = [
         PutRequest(b"%05d" % number + suffix, bytes(random.choice([0, 1, 110, 490, 500, 20_000])))
@@ -78,13 +81,16 @@ def index_of(store: Store) -> list[object]:
 
 
 def test_a_transaction_of_many_puts_leaves_the_same_state_as_single_puts() -> None:
-    random, session, single = Random(1), Session(1_000, slice_keys=100), Store()
+    random = Random(1)
+    session = Session(1_000, slice_keys=100)
+    single = Store()
     bulk = session.keys.store
     for store in (single, bulk):
         store.leases.add(Lease(1, 5, 1))
         store.checksum = 0
     for _ in range(80):
-        request, puts = TxnRequest(), random_puts(random)
+        request = TxnRequest()
+        puts = random_puts(random)
         request.success += puts
         result = session.write(command.TXN, request.encode())
         for put in puts:
@@ -102,7 +108,8 @@ def test_a_transaction_of_many_puts_leaves_the_same_state_as_single_puts() -> No
 
 
 def test_keys_are_created_in_bulk_only_in_a_range_without_live_or_deleted_keys() -> None:
-    store, values = Store(), [b"1", b"2"]
+    store = Store()
+    values = [b"1", b"2"]
     assert store.maybe_create_all([b"b", b"d"], values)
     assert (len(store.writes), store.replaced) == (2, [None, None])
     store.delete(b"d")

@@ -47,7 +47,8 @@ def test_a_put_among_many_deletions_is_found() -> None:
         for _ in range(random.randint(1, 8)):
             low, high = random.choice(names), random.choice(names)
             operation = request.success.add().request_delete_range
-            operation.key, operation.range_end = low, high
+            operation.key = low
+            operation.range_end = high
             deleted |= {name for name in names if low <= name < high}
         put = random.choice(names)
         request.success.add().request_put.key = put

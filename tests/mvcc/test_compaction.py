@@ -77,7 +77,8 @@ def test_every_revision_can_be_read(stored: Stored) -> None:
 def test_restoring_a_snapshot_does_not_load_the_history_into_memory(
     stored: Stored, level: int
 ) -> None:
-    engine, digest = Engine(stored.disk.blocking), stored.keys.digest()
+    engine = Engine(stored.disk.blocking)
+    digest = stored.keys.digest()
     restorer = Restorer(lambda: engine, stored.disk.write_batches)
     for row in stored.disk.snapshot(stored.keys, level):
         restorer.feed(row)
@@ -123,7 +124,8 @@ def test_a_snapshot_has_the_changes_that_left_memory_while_it_was_taken(level: i
 
 
 def test_compactions_that_trail_the_writes_release_space() -> None:
-    stored, kept = Stored(), 100
+    stored = Stored()
+    kept = 100
     for revision in range(2, 6 * kept):
         stored.put(b"%d" % (revision % 2), revision)
         if revision > kept + 2 and revision % 50 == 0:
@@ -140,7 +142,8 @@ def test_a_revision_without_changes_stays_readable_until_it_is_compacted(
     level: int, compacted: int
 ) -> None:
     """A restore with `--bump-revision` leaves such a revision."""
-    stored, builder = Stored(), StoreBuilder(1_001, Engine())
+    stored = Stored()
+    builder = StoreBuilder(1_001, Engine())
     for revision, key in enumerate((b"b", b"a"), 2):
         value = b"%0600d" % 0
         builder.add_base(

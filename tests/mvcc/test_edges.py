@@ -68,7 +68,8 @@ def compact(session: Session, revision: int) -> None:
 
 def watch_from(session: Session, since: int) -> tuple[list[int], int]:
     """Watch from `since`. Return the revision of each batch, and the compact revision or 0."""
-    hub, watcher = session.keys.hub, Watcher(KeyInterval(b"\0", b"\0"), since)
+    hub = session.keys.hub
+    watcher = Watcher(KeyInterval(b"\0", b"\0"), since)
     hub.watch(watcher, session.keys.store)
     while hub.has_unsynced:
         hub.catch_up(session.keys.store)
@@ -85,7 +86,8 @@ def test_a_revision_with_many_changes_is_swept_in_slices() -> None:
         put(session, b"%d" % number)
     session.write(command.DELETE_RANGE, DeleteRangeRequest(b"\0", b"\0").encode())
     compact(session, put(session, b"last"))
-    sweeper, calls = session.keys.sweeper, 0
+    sweeper = session.keys.sweeper
+    calls = 0
     while not sweeper.is_done:
         sweeper.sweep(10)
         calls += 1
@@ -133,7 +135,8 @@ def test_which_start_revisions_a_watch_accepts(then: Step, compacted: int) -> No
 
 
 def test_a_lagging_watcher_is_notified_of_a_compaction_in_a_received_snapshot() -> None:
-    session, ahead = Session(), Session()
+    session = Session()
+    ahead = Session()
     for _ in range(9):
         put(ahead, b"a")
     compact(ahead, 8)
@@ -154,7 +157,8 @@ def test_a_lagging_watcher_is_notified_of_a_compaction_in_a_received_snapshot() 
 
 @THEN
 def test_a_key_that_is_larger_than_an_inline_version_can_be_deleted(then: Step) -> None:
-    session, key = Session(), b"k" * 2 * INLINE_BYTES_MAX
+    session = Session()
+    key = b"k" * 2 * INLINE_BYTES_MAX
     put(session, key)
     revision = delete(session, key)
     then(session)

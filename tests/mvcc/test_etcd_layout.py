@@ -74,11 +74,13 @@ def test_a_scan_of_all_changes_waits_for_a_running_sweep_and_delays_the_next() -
     for number in range(50):
         session.write(command.PUT, PutRequest(b"%d" % number).encode())
     session.write(command.COMPACT, CompactionRequest(40).encode())
-    keys, expected = session.keys, entries_of(session)
+    keys = session.keys
+    expected = entries_of(session)
     keys.sweeper.sweep(5)
     assert keys.sweeper.is_in_progress
     assert len(list(keys.end_sweep())) == 1
-    pinned, found = keys.store.pin_changes(), []
+    pinned = keys.store.pin_changes()
+    found = []
     session.write(command.COMPACT, CompactionRequest(45).encode())
     for part in stored_entries(keys.store, keys.store.revision, 40, WorkBudget(3)):
         found += shown(part or [])

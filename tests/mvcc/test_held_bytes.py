@@ -11,7 +11,8 @@ from tests.mvcc.disk import MemoryDisk
 
 def write(stores: list[Store], random: Random) -> None:
     for _ in range(random.choice([1, 1, 2, 5, 300])):  # a revision may change a key twice
-        key, value = b"%d" % random.randrange(6), bytes(random.choice([1, 20, 600]))
+        key = b"%d" % random.randrange(6)
+        value = bytes(random.choice([1, 20, 600]))
         is_deletion = random.random() < 0.4 and stores[0].live.find(key) is not None
         for store in stores:
             store.delete(key) if is_deletion else store.put(key, value, 0)
@@ -21,8 +22,12 @@ def write(stores: list[Store], random: Random) -> None:
 
 @pytest.mark.parametrize("seed", range(10))
 def test_held_bytes_are_what_a_sweep_without_pins_discards(seed) -> None:
-    random, read, plain = Random(seed), Store(), Store()
-    sweeper, plain_sweeper, disk = Sweeper(read), Sweeper(plain), MemoryDisk(Random(seed))
+    random = Random(seed)
+    read = Store()
+    plain = Store()
+    sweeper = Sweeper(read)
+    plain_sweeper = Sweeper(plain)
+    disk = MemoryDisk(Random(seed))
     pins: list[int] = []
     for _ in range(60):
         write([read, plain], random)

@@ -32,7 +32,8 @@ ALL = {"key": b"\0", "range_end": b"\0"}
 
 @pytest.mark.parametrize("first", [1, BLOCK_VERSIONS - 1, 10**14])
 def test_links_lead_to_the_last_version_before_a_limit(first: int) -> None:
-    random, history = Random(first), History()
+    random = Random(first)
+    history = History()
     chains: list[list[tuple[int, bool]]] = [[] for _ in range(4)]
     links = {}
     for serial in range(first, first + 4 * BLOCK_VERSIONS):
@@ -71,7 +72,8 @@ def updated(key_count: int, version_count: int) -> KVStateMachine:
 
 
 def test_every_version_of_a_key_with_100_000_is_found_in_few_steps() -> None:
-    keys, disk = updated(1, HOT_VERSIONS), MemoryDisk(Random(1), miss_probability=0)
+    keys = updated(1, HOT_VERSIONS)
+    disk = MemoryDisk(Random(1), miss_probability=0)
     store = disk.restore(disk.snapshot(keys))
     for revision in (2, 3, BLOCK_VERSIONS, BLOCK_VERSIONS + 1, 50_000, HOT_VERSIONS):
         before = store.history.step_count
@@ -143,10 +145,12 @@ def test_a_step_of_an_old_read_follows_a_bounded_number_of_links(
 
 
 def test_links_are_added_and_listed_in_bulk() -> None:
-    random, first = Random(1), 5 * BLOCK_VERSIONS - 7
+    random = Random(1)
+    first = 5 * BLOCK_VERSIONS - 7
     end = first + 4 * BLOCK_VERSIONS
     links = [random.randrange(serial) << 2 | random.randrange(4) for serial in range(first, end)]
-    single, bulk = History(), History()
+    single = History()
+    bulk = History()
     for serial, link in enumerate(links, first):
         single.add(serial, link)
     for at in range(0, len(links), 13):

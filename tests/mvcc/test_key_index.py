@@ -111,7 +111,8 @@ def test_lookups_are_exact_while_keys_of_any_size_move_within_their_parts() -> N
     random = Random(1)
     stems = [random.randbytes(size) for size in (1, 20, 120, 125, 126, 300, 20_000)]
     candidates = [stem + b"%d" % number for stem in stems for number in range(80)]
-    keys, model = KeyIndex(), dict[bytes, tuple[bytes, int]]()
+    keys = KeyIndex()
+    model = dict[bytes, tuple[bytes, int]]()
     for serial in range(1, 5_000):
         key = random.choice(candidates)
         entry = keys.find(key)
@@ -131,7 +132,8 @@ def test_new_keys_are_merged_between_existing_ones() -> None:
     for share in (0.02, 0.5, 0.98):
         old = [b"%04d" % number for number in range(100, 2_900) if random.random() < share]
         new = sorted({b"%04d" % number for number in range(3_000)} - set(old))
-        keys, model = index_of(*old), {key: at for at, key in enumerate(old + new, 1)}
+        keys = index_of(*old)
+        model = {key: at for at, key in enumerate(old + new, 1)}
         for begin in range(0, len(new), 500):
             keys.add_all(list(map(version, new[begin : begin + 500])), model[new[begin]])
         assert keys_of(keys.page(b"", None, 10_000)) == sorted(model)

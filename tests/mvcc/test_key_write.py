@@ -24,7 +24,9 @@ def transaction(operation, target=0, result=0, number=0):
 
 
 def test_both_paths_have_the_same_history():
-    random, fast, general = Random(1), Session(), Session()
+    random = Random(1)
+    fast = Session()
+    general = Session()
     for _ in range(300):
         number = random.choice((0, 1, 2, fast.keys.store.revision))
         operation = random.choice((PUT, PUT, DELETE))
@@ -33,14 +35,16 @@ def test_both_paths_have_the_same_history():
         fast.write(command.TXN, request.SerializeToString())
         request.compare.append(request.compare[0])
         general.write(command.TXN, request.SerializeToString())
-        one, other = fast.keys.store, general.keys.store
+        one = fast.keys.store
+        other = general.keys.store
         assert (one.revision, one.live.find(b"k")) == (other.revision, other.live.find(b"k"))
     assert one.revision > 50
 
 
 def test_the_rules_of_the_general_path_apply():
     put = {"request_put": {"key": b"k", "lease": 404}}
-    write, store = maybe_read_txn(transaction(put).SerializeToString()), Session().keys.store
+    write = maybe_read_txn(transaction(put).SerializeToString())
+    store = Session().keys.store
     assert maybe_transact(store, write, True) is None
     assert store.live.find(b"k") is None
     check_request(write, 1)

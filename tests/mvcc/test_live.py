@@ -39,7 +39,8 @@ def ask(session: Session, name: str, request: Any) -> Any:
     except V3Error as error:
         return error.code, error.cause.decode()
     if name == "Lease/LeaseGrant":
-        response.ID, response.TTL = request.ID, request.TTL
+        response.ID = request.ID
+        response.TTL = request.TTL
     return response
 
 
@@ -71,7 +72,8 @@ def step(requests: RandomRequests, session: Session, etcd: Server, member: Serve
 
 
 def test_a_random_history_gives_the_same_results_as_etcd(tmp_path: Path) -> None:
-    requests, session = RandomRequests(5), Session(slice_keys=3)
+    requests = RandomRequests(5)
+    session = Session(slice_keys=3)
     with server(Kind.ETCD, tmp_path / "a") as etcd, server(Kind.ETCDPY, tmp_path / "b") as member:
         for number in range(STEPS):
             step(requests, session, etcd, member)

@@ -62,7 +62,8 @@ def test_an_invalid_command_is_rejected_before_it_is_logged() -> None:
 
 def test_readers_see_all_keys_until_a_deletion_has_finished() -> None:
     session = filled(30, slice_keys=4)
-    keys, revision = session.keys, session.keys.store.revision
+    keys = session.keys
+    revision = session.keys.store.revision
     request = DeleteRangeRequest(b"\0", b"\0")
     everything = RangeRequest(b"\0", b"\0").encode()
     entry = command.Command(command.DELETE_RANGE, request)
@@ -82,7 +83,8 @@ def test_readers_see_all_keys_until_a_deletion_has_finished() -> None:
 
 
 def test_a_received_store_replaces_an_unfinished_command() -> None:
-    session, other = filled(30, slice_keys=4), filled(3)
+    session = filled(30, slice_keys=4)
+    other = filled(3)
     request = DeleteRangeRequest(b"\0", b"\0")
     entry = command.Command(command.DELETE_RANGE, request)
     capture = session.keys.capture(LEVEL_V3)
@@ -174,9 +176,12 @@ def test_an_error_at_any_line_exposes_no_part_of_the_entry(request_: V3Request) 
         for key in (b"a", b"b", b"d", b"d"):
             session.write(command.PUT, put(key, b"1", 7 if key == b"b" else 0).encode())
         session.write(command.DELETE_RANGE, DeleteRangeRequest(b"d").encode())
-        keys, everything = session.keys, RangeRequest(b"\0", b"\0")
-        store, revision = keys.store, keys.store.revision
-        reading, cursor = ReadOperation(store, everything, 1), RangeCursor(store, everything)
+        keys = session.keys
+        everything = RangeRequest(b"\0", b"\0")
+        store = keys.store
+        revision = keys.store.revision
+        reading = ReadOperation(store, everything, 1)
+        cursor = RangeCursor(store, everything)
         assert not reading.step()
         captures = [keys.capture(LEVEL_V3), keys.capture(V3_ENGINE)]
 

@@ -50,7 +50,8 @@ def old_bytes(session: Session) -> int:
 def test_a_range_does_not_see_concurrent_writes(session: Session) -> None:
     revision = session.keys.store.revision
     request = RangeRequest(b"\0", b"\0")
-    request.sort_target, request.sort_order = BY_VALUE, SORT_DESCEND
+    request.sort_target = BY_VALUE
+    request.sort_order = SORT_DESCEND
     reading = ReadOperation(session.keys.store, request, slice_keys=4)
     assert not reading.step()
     overwrite(session)
@@ -114,7 +115,8 @@ def test_a_cancelled_read_releases_its_revision(session: Session) -> None:
 
 
 def test_an_error_within_a_transaction_ends_the_read(session: Session) -> None:
-    request, later = TxnRequest(), RangeRequest(b"a")
+    request = TxnRequest()
+    later = RangeRequest(b"a")
     later.revision = 10_000
     request.success += [later]
     with pytest.raises(V3Error, match=FUTURE_REVISION.text):
@@ -133,7 +135,8 @@ def test_deleted_keys_are_skipped_in_slices(session: Session) -> None:
 
 def page_of(low: bytes, revision: int, limit: int = 3) -> RangeRequest:
     request = RangeRequest(low, b"\0")
-    request.revision, request.limit = revision, limit
+    request.revision = revision
+    request.limit = limit
     return request
 
 
@@ -145,7 +148,8 @@ def count_of(session: Session, request: RangeRequest) -> int:
 
 @pytest.mark.parametrize("keys_only", [False, True])
 def test_only_the_first_page_of_a_list_counts_the_keys(session: Session, keys_only: bool) -> None:
-    store, low = session.keys.store, b"0"
+    store = session.keys.store
+    low = b"0"
     revision = store.revision
     for left_count in range(COUNT, 0, -3):
         request = page_of(low, revision)
@@ -173,8 +177,10 @@ def test_a_remembered_count_is_used_only_for_its_range_and_revision(session: Ses
 
 def test_a_sorted_or_filtered_page_leaves_no_count(session: Session) -> None:
     revision = session.keys.store.revision
-    descending, filtered = page_of(b"0", revision), page_of(b"0", revision)
-    descending.sort_order, filtered.min_mod_revision = SORT_DESCEND, revision - 9
+    descending = page_of(b"0", revision)
+    filtered = page_of(b"0", revision)
+    descending.sort_order = SORT_DESCEND
+    filtered.min_mod_revision = revision - 9
     for request, low, count in ((descending, b"17\0", 2), (filtered, b"12\0", 7)):
         count_of(session, request)
         assert count_of(session, page_of(low, revision)) == count

@@ -9,7 +9,9 @@ from etcdpy.mvcc.revisions import Revisions
 
 @pytest.mark.parametrize("first", [2, 10**12])
 def test_revisions_grow_at_the_end_and_are_dropped_from_the_beginning(first: int) -> None:
-    random, revisions, begins = Random(first), Revisions(first, 7), {first: 7}
+    random = Random(first)
+    revisions = Revisions(first, 7)
+    begins = {first: 7}
     assert (revisions.last, revisions.begin(first)) == (first - 1, 7)
     for revision in range(first, first + 200):
         count = random.choice([1, 1, 1, 2, 500])

@@ -63,7 +63,8 @@ def test_the_state_machine_agrees_with_the_model(first: int) -> None:
 @pytest.mark.parametrize("seed", range(4 if SOAK_FACTOR == 1 else 10 * SOAK_FACTOR))
 def test_the_state_machine_agrees_with_the_model_under_constant_compaction(seed: int) -> None:
     twins = Twins(seed)
-    keys, random = twins.session.keys, twins.requests.random
+    keys = twins.session.keys
+    random = twins.requests.random
     for _ in range(2 * STEPS):
         twins.step()
         twins.write(command.PUT, twins.requests.put(), twins.model.put)

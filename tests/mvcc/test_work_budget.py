@@ -74,7 +74,8 @@ def test_sorting_and_filtering_by_numbers_copies_no_value(session: Session, opti
     ids=["sort", "compare range", "compare key"],
 )
 def test_a_read_that_inspects_large_values_takes_a_step_for_each(session: Session, txn) -> None:
-    reading, steps = ReadOperation(session.keys.store, read_txn(txn.SerializeToString())), 1
+    reading = ReadOperation(session.keys.store, read_txn(txn.SerializeToString()))
+    steps = 1
     while not reading.step():
         steps += 1
     assert reading.result.succeeded
@@ -83,7 +84,8 @@ def test_a_read_that_inspects_large_values_takes_a_step_for_each(session: Sessio
 
 @pytest.mark.parametrize("is_descending", [False, True])
 def test_sorting_by_content_is_stable_and_compares_few_bytes_per_step(is_descending: bool) -> None:
-    random, inspected = Random(1), [0]
+    random = Random(1)
+    inspected = [0]
     items = [random.randbytes(2).ljust(random.choice([2] * 20 + [10**6])) for _ in range(900)]
 
     def key(item: bytes) -> int:
@@ -116,14 +118,17 @@ DELETIONS = [{"request_delete_range": {"key": key}} for key in KEYS]
 )
 def test_a_write_replaces_one_large_value_per_step(session: Session, kind: int, message) -> None:
     """Watchers with `prev_kv` get a copy of the value that a step has replaced."""
-    counts, store = [], session.keys.store
+    counts = []
+    store = session.keys.store
     session.meanwhile = lambda: counts.append(len(store.writes))
     session.write(kind, message.SerializeToString())
     assert (max(counts), sum(counts)) == (1, COUNT)
 
 
 def test_a_watch_catches_up_on_one_large_value_per_step(session: Session) -> None:
-    hub, store, steps = session.keys.hub, session.keys.store, 0
+    hub = session.keys.hub
+    store = session.keys.store
+    steps = 0
     hub.watch(Watcher(KeyInterval(b"k", b"l"), since=1), store)
     while hub.has_unsynced:
         hub.catch_up(store)
@@ -157,7 +162,10 @@ def machine() -> LoggedMachine:
         machine.do(UserRequest(Action.GRANT_ROLE, name, name))
     for key, range_end in ((b"a", b"b"), (b"c", b"d")):
         grant = UserRequest(Action.GRANT, role=b"bob")
-        grant.has_grant, grant.grant, grant.key, grant.range_end = True, READ_WRITE, key, range_end
+        grant.has_grant = True
+        grant.grant = READ_WRITE
+        grant.key = key
+        grant.range_end = range_end
         machine.do(grant)
     machine.do(UserRequest(Action.ENABLE))
     return machine
@@ -167,7 +175,8 @@ def machine() -> LoggedMachine:
 def test_the_keys_of_a_lease_are_checked_once_and_in_slices(
     machine: LoggedMachine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    checks, cover = [0], KeyRangeSet.cover
+    checks = [0]
+    cover = KeyRangeSet.cover
 
     def counted(spans: KeyRangeSet, interval) -> bool:
         checks[-1] += 1
@@ -196,7 +205,8 @@ def test_a_lease_that_was_checked_is_denied_after_a_change(
         apply(machine, command.PUT, rpc.PutRequest(key=b"b", lease=1), b"root")
     else:
         revoke = UserRequest(Action.REVOKE, role=b"bob")
-        revoke.key, revoke.range_end = b"c", b"d"
+        revoke.key = b"c"
+        revoke.range_end = b"d"
         machine.do(revoke, b"root")
     before = machine.keys.digest()
     assert apply(machine, command.PUT, put, b"bob") is PERMISSION_DENIED

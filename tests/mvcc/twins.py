@@ -133,7 +133,8 @@ class Twins:
 
     def start_stream(self) -> None:
         """Start a RangeStream, which continues even if the store is replaced."""
-        model, random = self.model, self.requests.random
+        model = self.model
+        random = self.requests.random
         if self.streaming is None:
             request = rpc_pb2.RangeRequest(key=b"\0", range_end=b"\0", limit=random.randint(0, 9))
             request.revision = random.randint(max(1, model.compacted), model.revision)
@@ -171,7 +172,8 @@ class Twins:
 
     def snapshot(self) -> None:
         """Continue a snapshot. Once it is complete, restart from it and the rest of the log."""
-        keys, log = self.session.keys, self.session.log
+        keys = self.session.keys
+        log = self.session.log
         if self.snapshotting is None:
             self.snapshotting = Snapshotting(keys, self.background, self.requests.random)
         snapshotting = self.snapshotting
@@ -250,7 +252,9 @@ def compare_all(twins: Twins) -> None:
 
 def swept_size(keys: KVStateMachine) -> int:
     """Sweep, check that the engine retains as much as the store counts, and return that."""
-    store, serial, size_bytes = keys.store, 1, 0
+    store = keys.store
+    serial = 1
+    size_bytes = 0
     while not keys.sweeper.is_done:
         keys.sweeper.sweep(1_000)
     while serial < store.revisions.end:

@@ -32,7 +32,8 @@ def test_an_interval_has_the_keys_that_the_api_selects(
 
 
 def test_intervals_are_equal_when_they_have_the_same_keys() -> None:
-    single, range_ = KeyInterval(b"a"), KeyInterval(b"a", b"a\0")
+    single = KeyInterval(b"a")
+    range_ = KeyInterval(b"a", b"a\0")
     assert single == range_
     assert len({single, range_, KeyInterval(b"a", b"\0")}) == 2
     assert single != b"a"

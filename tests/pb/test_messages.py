@@ -62,7 +62,8 @@ def assert_same(ours: Any, theirs: Any) -> None:
     for field in theirs.DESCRIPTOR.fields:
         if (theirs.DESCRIPTOR.name, field.name) in OMITTED:
             continue
-        value, expected = getattr(ours, field.name), getattr(theirs, field.name)
+        value = getattr(ours, field.name)
+        expected = getattr(theirs, field.name)
         if field.is_repeated:
             for pair in zip(value, expected, strict=True):
                 assert_same(*pair)
@@ -85,7 +86,8 @@ def test_random_messages_are_read_and_written_as_by_protobuf(name: str) -> None:
 
 def test_constants_are_the_tags_that_protobuf_writes() -> None:
     by_letters = {name.replace("_", ""): name for name in vars(tags) if name.isupper()}
-    random, checked = Random(0), 0
+    random = Random(0)
+    checked = 0
     for name, kind in LIBRARY.items():
         for field in kind.DESCRIPTOR.fields:
             constant = by_letters.get((name + field.name).replace("_", "").upper())

@@ -110,7 +110,8 @@ def test_random_messages_are_read_as_protobuf_reads_them(name: str) -> None:
 @pytest.mark.parametrize("name", READERS)
 def test_random_bytes_are_rejected_or_read_as_protobuf_reads_them(name: str) -> None:
     message_type, read = READERS[name]
-    random, read_count = Random(name), 0
+    random = Random(name)
+    read_count = 0
     for _ in range(2_000):
         data = bytearray(random_message(random, message_type()).SerializeToString()[:60])
         for _ in range(random.randint(1, 3)):
@@ -237,7 +238,8 @@ def random_txn(random: Random) -> bytes:
 
 @pytest.mark.interpreted
 def test_the_scanners_agree_with_the_readers(monkeypatch: pytest.MonkeyPatch) -> None:
-    random, messages = Random(1), []
+    random = Random(1)
+    messages = []
     for _ in range(5_000):
         data = bytearray(random_txn(random))
         if random.random() < 0.7:

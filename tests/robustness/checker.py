@@ -129,7 +129,8 @@ class _Checker:
     # Changes
 
     def _change_faults(self) -> Iterator[str]:
-        timeline, makers = self._timeline, {}
+        timeline = self._timeline
+        makers = {}
         for call in self._history.calls:
             if call.response is None or not _has_changed(call.response):
                 continue
@@ -171,10 +172,12 @@ class _Checker:
     # Responses
 
     def _response_fault(self, call: Call) -> str | None:
-        request, response = call.request, call.response
+        request = call.request
+        response = call.response
         revision = response.header.revision
         before = revision - _has_changed(response)
-        seen, compacted = self._seen.before(call.called), self._compacted.before(call.called)
+        seen = self._seen.before(call.called)
+        compacted = self._compacted.before(call.called)
         if before < seen and not getattr(request, "serializable", False):
             return f"stale response, because revision {seen} was seen before the call"
         if revision > self._timeline.last:
@@ -240,7 +243,8 @@ class _Checker:
         return None
 
     def _events_between(self, watch: Watch, low: int, high: int) -> list[Event]:
-        revisions, request = self._timeline.revisions, watch.request
+        revisions = self._timeline.revisions
+        request = watch.request
         return [
             event
             for revision in revisions[bisect_right(revisions, low) : bisect_right(revisions, high)]

@@ -76,7 +76,8 @@ class Connection:
         name = type(request).__name__.removesuffix("Request")
         path = f"/etcdserverpb.{service}/" + name.replace("Compaction", "Compact")
         client = self._client or await self.move()
-        self.status, self._is_unprocessed = TIMED_OUT, True
+        self.status = TIMED_OUT
+        self._is_unprocessed = True
         with suppress(TimeoutError):
             async with asyncio.timeout(timeout_s):
                 stream = await client.open(path)

@@ -37,9 +37,11 @@ class LeaseHolder:
 
     async def _hold(self, until: asyncio.Event) -> None:
         """Grant a lease with a key, renew it a few times, and revoke it or let it expire."""
-        connection, held_until_s = self._connection, self._history.held_until_s
+        connection = self._connection
+        held_until_s = self._history.held_until_s
         random = connection.random
-        lease_id, requested_s = random.getrandbits(62), self._now()
+        lease_id = random.getrandbits(62)
+        requested_s = self._now()
         name = b"%x" % lease_id
         key = self._history.prefix + FOLDER + name
         granted = await self._call(rpc.LeaseGrantRequest(TTL=TTL_S, ID=lease_id))

@@ -94,7 +94,8 @@ class Execution:
         found = self._select(compare.key, compare.range_end)
         if not found and compare.target == rpc.Compare.VALUE:
             return False
-        name, test = TARGETS[compare.target], OPERATORS[compare.result]
+        name = TARGETS[compare.target]
+        test = OPERATORS[compare.result]
         return all(test(getattr(kv, name), getattr(compare, name)) for kv in found or [KeyValue()])
 
 

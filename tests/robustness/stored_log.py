@@ -73,7 +73,8 @@ def check_log(history: History, log: StoredLog) -> int:
         for event in timeline.events[revision]
         if event.kv.value
     }
-    position, count = (0 if log.is_from_start else None), 0
+    position = 0 if log.is_from_start else None
+    count = 0
     for index, request in _committed_requests(history, log):
         unlogged[_identity(request)] -= 1
         if unlogged[_identity(request)] < 0:
@@ -94,7 +95,8 @@ def check_log(history: History, log: StoredLog) -> int:
                 f"entry {index}, {show(request)}, gives {show(*events)},"
                 f" but the clients saw {show(*timeline.events[revision])}"
             )
-        position, count = position + 1, count + 1
+        position = position + 1
+        count = count + 1
     return count
 
 

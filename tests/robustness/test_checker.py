@@ -16,9 +16,11 @@ from tests.robustness.statuses import COMPACTED, FUTURE, LEASE_GONE, TOO_MANY
 from tests.robustness.stored_log import StoredLog
 from tests.robustness.values import HEAD_BYTES, abbreviated
 
-A, B = b"r/a", b"r/b"
+A = b"r/a"
+B = b"r/b"
 ALL = {"key": b"r/", "range_end": b"r0"}
-DELETE_A, DELETE_ALL = rpc.DeleteRangeRequest(key=A), rpc.DeleteRangeRequest(**ALL)
+DELETE_A = rpc.DeleteRangeRequest(key=A)
+DELETE_ALL = rpc.DeleteRangeRequest(**ALL)
 
 
 def put(key: bytes, value: bytes) -> rpc.PutRequest:
@@ -145,7 +147,8 @@ def delete_twice(script: Script) -> None:
 
 
 def swap_two_writes(script: Script) -> None:
-    first, second = script.call(put(A, b"x")), script.call(put(B, b"y"))
+    first = script.call(put(A, b"x"))
+    second = script.call(put(B, b"y"))
     first.called, second.called = second.called, first.called
     first.returned, second.returned = second.returned, first.returned
 
@@ -291,7 +294,8 @@ def test_a_correct_history_is_accepted(name: str) -> None:
 
 @pytest.mark.parametrize("name", VIOLATIONS)
 def test_a_violation_is_rejected(name: str) -> None:
-    script, (scenario, explanation) = Script(), VIOLATIONS[name]
+    script = Script()
+    (scenario, explanation) = VIOLATIONS[name]
     scenario(script)
     with pytest.raises(AssertionError, match=explanation):
         check(script.finish())

@@ -36,7 +36,8 @@ WANTED = {
 async def record(url: str, seed: str) -> History:
     """Run the workload beside another writer, which leaves gaps in its revisions."""
     workload = Workload([url], seed, b"r/", 0.01, TRAFFIC)
-    until, other = asyncio.Event(), Client(url)
+    until = asyncio.Event()
+    other = Client(url)
     put = rpc.PutRequest(key=b"other").SerializeToString()
     running = asyncio.create_task(workload.run(until))
     try:

@@ -94,7 +94,9 @@ class Workload:
     async def finish(self, deadline_s: float = DEADLINE_S) -> History:
         """Let the leases end, read from each member, and wait until all watches see the end."""
         self._is_finishing = True
-        history, own, step = self.history, self._own, "the leases to end"
+        history = self.history
+        own = self._own
+        step = "the leases to end"
         try:
             async with asyncio.timeout(deadline_s):
                 while not await self._begin():

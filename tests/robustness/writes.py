@@ -33,7 +33,8 @@ class Writes:
         return request
 
     def _draw(self, random: Random) -> Request:
-        key, choice = random.choice(self.keys), random.random()
+        key = random.choice(self.keys)
+        choice = random.random()
         if choice < 0.35:
             return self._put(random, key)
         if choice < 0.45:
@@ -73,7 +74,8 @@ class Writes:
         )
 
     def _compare(self, random: Random) -> rpc.Compare:
-        key, target = random.choice(self.keys), random.choice(list(TARGETS))
+        key = random.choice(self.keys)
+        target = random.choice(list(TARGETS))
         operand = getattr(self.recent.get(key, KeyValue()), TARGETS[target])
         return rpc.Compare(
             key=key,

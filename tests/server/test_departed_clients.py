@@ -43,7 +43,8 @@ def wait_for(condition):
 
 def send(server, data):
     """Return the connection of a request, once the server has begun it."""
-    count, sock = server.server.serving_count, connect(server.port)
+    count = server.server.serving_count
+    sock = connect(server.port)
     sock.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 1 << 20)
     sock.sendall(data)
     wait_for(lambda: server.server.serving_count > count)
@@ -128,7 +129,8 @@ def test_a_write_that_has_waited_for_memory_is_dropped():
 @pytest.mark.parametrize("has_left", [True, False])
 def test_a_write_whose_password_check_takes_long_is_dropped(monkeypatch, has_left):
     with ServerThread() as server:
-        checked, authorizer = server.call(asyncio.Event), server.backend.authorizer
+        checked = server.call(asyncio.Event)
+        authorizer = server.backend.authorizer
         monkeypatch.setattr(authorizer.store, "is_enabled", lambda: True)
         monkeypatch.setattr(authorizer, "authorize_key", Mock(return_value=checked.wait))
         with send(server, put(PATH, b"value=1")) as sock:

@@ -10,7 +10,8 @@ from tests.harness.process import Kind, Member
 from tests.harness.proxy import Proxy
 from tests.server.console.requests import base64, send
 
-LISTED, FOREIGN = "http://127.0.0.1:1", "http://127.0.0.1:2"
+LISTED = "http://127.0.0.1:1"
+FOREIGN = "http://127.0.0.1:2"
 MEMBER_ONLY = "http://127.0.0.1:3"
 ALLOWED = "Access-Control-Allow-Origin"
 WEBSOCKET = {

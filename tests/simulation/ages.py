@@ -35,7 +35,9 @@ class Tail:
     """A list whose first `count` items are all `filler`, and take no memory."""
 
     def __init__(self, count, filler):
-        self._count, self._filler, self._items = count, filler, []
+        self._count = count
+        self._filler = filler
+        self._items = []
 
     @property
     def filler_count(self):

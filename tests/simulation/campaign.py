@@ -49,7 +49,8 @@ def do(job: Job) -> Summary:
         SHORT_RUNS[only](seed) if only else with_age(draw_plan(seed, action_count, voter_count))
     )
     violation = "" if result.violation is None else str(result.violation)
-    steps, counts = result.steps, Counter(result.counts)
+    steps = result.steps
+    counts = Counter(result.counts)
     for option, plan in () if only else SHORT_RUNS.items():
         short = run(plan(job.seed))
         steps += short.steps

@@ -85,7 +85,8 @@ class Clients:
         if kind is OperationKind.GET:
             self._read(member, key)
             return
-        prev_value, prev_index = None, 0
+        prev_value = None
+        prev_index = 0
         if kind in (OperationKind.SWAP, OperationKind.COMPARE_DELETE):
             seen = self._seen.get(key)
             if seen is None:

@@ -131,7 +131,8 @@ def leases_of_a_stuck_leader(seed: int) -> Plan:
     )
     actions: list[Action] = []
     for number in range(6):
-        at, stuck = 1_000 + 2_500 * number, number % 3
+        at = 1_000 + 2_500 * number
+        stuck = number % 3
         actions.append(Action(at * MS, Act.PAUSE, stuck, 2_000, 0))
         target = stuck if number // 3 % 2 else stuck + 1
         actions += [

@@ -68,7 +68,8 @@ def _take_snapshot(world: World, member: SimulatedMember) -> None:
 
 def _restart(world: World, member: SimulatedMember) -> SimulatedMember:
     """Cut the power and start again; `World.boot` compares v3's history with the model."""
-    machine, newest = world.by_id[member.id], member.storage.snapshot_meta().index
+    machine = world.by_id[member.id]
+    newest = member.storage.snapshot_meta().index
     world.end(machine, is_power_lost=True, is_in_write=False)
     world.boot(machine)
     again = machine.member

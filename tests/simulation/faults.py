@@ -48,7 +48,8 @@ def partition(world: World, action: Action) -> None:
 def _severed(world: World, action: Action) -> list[tuple[int, int]]:
     ids = [machine.member_id for machine in world.machines if machine.member_id]
     if action.act is Act.ONE_WAY:
-        sender, receiver = ids[action.a % len(ids)], ids[action.c % len(ids)]
+        sender = ids[action.a % len(ids)]
+        receiver = ids[action.c % len(ids)]
         return [(sender, receiver)] if sender != receiver else []
     if action.act is Act.PARTITION:
         pairs = [(one, other) for one in ids for other in ids if one != other]
@@ -116,7 +117,8 @@ def _slow_down(world: World, link: Link, duration_ms: int) -> None:
 
 def cut(world: World, action: Action) -> None:
     """Handle CUT: drop the messages in flight between two members."""
-    one, other = world.machine_at(action.a).member_id, world.machine_at(action.c).member_id
+    one = world.machine_at(action.a).member_id
+    other = world.machine_at(action.c).member_id
     world.network.cut(one, other)
     world.network.cut(other, one)
 

@@ -132,7 +132,8 @@ class ForkChecker:
 
     def would_elect(self, voter: SimulatedMember, candidate: SimulatedMember) -> bool:
         """Return whether a candidate's log is recent enough, and has the voter's commits."""
-        log, committed = candidate.core.state.log, self._commits[voter.id]
+        log = candidate.core.state.log
+        committed = self._commits[voter.id]
         is_recent = voter.core.state.log.is_up_to_date(log.last_index, log.last_term)
         return is_recent and self.paths[candidate.id][: len(committed)] == committed
 

@@ -64,7 +64,8 @@ def damage_file(world: World, action: Action) -> None:
 
     The end of the log is recorded first, because damage to the last second is a stated limit.
     """
-    machine, random = world.machine_at(action.a), Random(action.c)
+    machine = world.machine_at(action.a)
+    random = Random(action.c)
     member = machine.member
     if member is None or machine.is_disk_faulty or machine.files.on_operation is not None:
         return

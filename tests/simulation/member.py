@@ -180,7 +180,8 @@ class SimulatedMember:
             other_machines=[self.ledger],
         )
         self.machines, self.level = state.machines, state.level
-        self.applier, self.received = state.applier, state.received
+        self.applier = state.applier
+        self.received = state.received
         self.engine.attach(state.engine_runner)
 
     def _init_seen(self) -> None:
@@ -362,7 +363,8 @@ class SimulatedMember:
     def start(self) -> None:
         """Publish the member's attributes, and run the first batch."""
         urls = (f"http://{self.id:x}",)
-        name, store_id = f"m{self.id:x}", self.bindings.store_id
+        name = f"m{self.id:x}"
+        store_id = self.bindings.store_id
         self.propose_without_result(
             stored_membership.publish(self.id, name, urls, self.now_ns, store_id)
         )
@@ -444,7 +446,8 @@ class SimulatedMember:
         self._host.began_batch(self, self._actions)
 
     def _take_batch(self) -> Batch:
-        messages, has_ticked = self._messages, self._has_ticked
+        messages = self._messages
+        has_ticked = self._has_ticked
         if not self._has_rare:  # most batches have only messages and at most one tick
             self._messages = []
             self._has_ticked = self._has_input = False
@@ -553,7 +556,8 @@ class SimulatedMember:
     def _apply(self, entries: Sequence[Entry]) -> None:
         """Apply in slices that end where members compare their states."""
         rejected: list[int] = []
-        first, position = entries[0].index, 0
+        first = entries[0].index
+        position = 0
         if not self.engine.runner.has_room():
             self._host.count("engine: pauses of apply for the write queue")
             entries = entries[:1] if self.applier.is_entry_in_progress else ()

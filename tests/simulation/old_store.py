@@ -14,10 +14,12 @@ def create_old_store(data_dir: DataDir, cluster: NewCluster, age: Age) -> None:
     member = NewMember(Config(), data_dir, cluster)
     data_dir.begin_restore(member.level)
     data_dir.versions.list_numbers()
-    engine, tree = member.new_engine(), Tree()
+    engine = member.new_engine()
+    tree = Tree()
     engine.resume([], age.serial)
     store = Store(age.revision, engine)
     count = len(cluster.initial_members)  # each of which takes an entry and a v2 event
-    store.compacted, tree.index = age.revision, age.v2_index - count
+    store.compacted = age.revision
+    tree.index = age.v2_index - count
     member.write(store, tree, after=(age.log_index - count, age.term - 1))
     data_dir.finish_restore(member.level)

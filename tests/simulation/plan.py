@@ -355,7 +355,9 @@ def _draw_profile(random: Random, voter_count: int) -> Profile:
 
 def draw_action(random: Random, act: Act, now: int, profile: Profile) -> Action:
     """Return an action of this kind at `now`, with random arguments."""
-    a, b, c = random.randrange(1 << 16), random.randrange(1 << 16), random.randrange(1 << 16)
+    a = random.randrange(1 << 16)
+    b = random.randrange(1 << 16)
+    c = random.randrange(1 << 16)
     if act in _LASTING:
         election_ms = profile.election_ticks * profile.tick // MS
         b = int(random.choice((0.2, 1, 3)) * election_ms * (0.2 + random.random()))

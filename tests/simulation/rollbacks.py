@@ -69,7 +69,8 @@ def rolled_back_disks(seed: int) -> Plan:
     at = actions[-1].at
     for act in random.choices(list(_WEIGHTS), list(_WEIGHTS.values()), k=ACTION_COUNT):
         at += random.randrange(30 * MS)
-        a, c = random.randrange(1 << 16), random.randrange(1 << 16)
+        a = random.randrange(1 << 16)
+        c = random.randrange(1 << 16)
         actions.append(Action(at, act, a, random.randrange(6 * ELECTION_MS), c))
         if act is Act.ROLL_BACK and c % 3:
             # The leader is cut off, so that the rollback may go unobserved.

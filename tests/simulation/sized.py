@@ -23,7 +23,8 @@ def write(world: World, action: Action) -> None:
     if member is None:
         return
     world.count("writes near a size threshold")
-    random, slice_keys = Random(action.b), world.profile.slice_keys
+    random = Random(action.b)
+    slice_keys = world.profile.slice_keys
     if action.c % 3 and slice_keys and member.level.has(LEVEL_V3):
         reach = REACH if slice_keys >= KEYS_PER_SLICE else SLOW_REACH
         for each in random.choice(KEY_SHAPES)(random, reach):

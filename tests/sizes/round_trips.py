@@ -66,7 +66,8 @@ def restarted(machine: TreeMachine) -> Any:
 
 def restarted_in_both_formats(keys: KVStateMachine) -> Iterator[Store]:
     """Yield the store after a restart in the old format, and after a second one in the new."""
-    disk, upgraded = MemoryDisk(Random(0)), KVStateMachine()
+    disk = MemoryDisk(Random(0))
+    upgraded = KVStateMachine()
     upgraded.replace(_restart(_new_files(), keys, V3_ENGINE - 1, disk.restorer))
     disk.flush(upgraded.store.engine)
     yield upgraded.store
@@ -96,7 +97,8 @@ def _store_in_backup(path: Path) -> Store:
 
 def changes_of(store: Store, revision: int) -> list[bytes]:
     """Return the versions that a revision wrote, in order."""
-    serial, end = store.revisions.begin(revision), store.revisions.begin(revision + 1)
+    serial = store.revisions.begin(revision)
+    end = store.revisions.begin(revision + 1)
     changes: list[bytes] = []
     while serial < end:
         run = finished(fetch_run(store, serial, end))

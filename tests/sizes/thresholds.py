@@ -21,7 +21,8 @@ _COUNT = re.compile(r"_PER_|_(MAX|MIN|LIMIT|COUNT|KEYS|REVISIONS|VERSIONS|NODES|
 
 def thresholds_in(sources: list[str]) -> tuple[tuple[int, ...], tuple[int, ...]]:
     """Return the distinct sizes in bytes and the distinct counts of these modules, ascending."""
-    sizes, counts = set(), set()
+    sizes = set()
+    counts = set()
     for name, value in constants_in(sources):
         if _DURATION.search(name.upper()):
             continue

@@ -24,7 +24,8 @@ from etcdpy.store.wal.writer import Limits
 from tests.store.simulated_files import SimulatedFiles
 
 DATA = "/data"
-LOG, SNAPSHOTS = f"{DATA}/member/log", f"{DATA}/member/snapshots"
+LOG = f"{DATA}/member/log"
+SNAPSHOTS = f"{DATA}/member/snapshots"
 METADATA = b"member 1"
 CONF = ConfState((1, 2, 3), (4,))
 # So small that most committed entries are only on disk.
@@ -111,7 +112,8 @@ def entries_in(rows: Iterable[tuple[int, list[SnapshotRow]]]) -> list[Entry]:
 def log_of(storage: Storage) -> list[Entry]:
     """Return all readable entries, whether or not they are in memory."""
     entries: list[Entry] = []
-    low, end = storage.first_index(), storage.last_index() + 1
+    low = storage.first_index()
+    end = storage.last_index() + 1
     while low < end:
         found = storage.entries(low, end, 10**9)
         assert [storage.term(entry.index) for entry in found] == [entry.term for entry in found]

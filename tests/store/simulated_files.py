@@ -218,7 +218,8 @@ class SimulatedFiles:
         # A journal keeps or loses both halves together, and after the changes that precede them.
         directory.sync()
         target_directory.sync()
-        removal, addition = Half({name: None}), Half({target_name: inode})
+        removal = Half({name: None})
+        addition = Half({target_name: inode})
         removal.move = addition.move = Move()
         directory.change(removal)
         target_directory.change(addition)

@@ -158,7 +158,8 @@ def test_enospc_from_every_operation_on_loses_nothing(operation: int) -> None:
 
 
 def test_an_interrupted_format_upgrade_leaves_the_old_or_the_new_version() -> None:
-    member, versions = Member(simulated(), version=LEVEL_V2), set()
+    member = Member(simulated(), version=LEVEL_V2)
+    versions = set()
     script(member)
 
     def upgrade(files: SimulatedFiles) -> None:

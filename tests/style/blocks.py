@@ -61,7 +61,8 @@ class Process:
     """A shell with its own process group. Both output streams go to `log`."""
 
     def __init__(self, text: str, log: Path, environment: dict[str, str]) -> None:
-        self._text, self._log = text, log
+        self._text = text
+        self._log = log
         with log.open("wb") as file:
             self._shell = subprocess.Popen(
                 ["bash", "-e", "-o", "pipefail", "-c", text],

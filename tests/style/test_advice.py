@@ -29,7 +29,8 @@ def text_of(node: ast.AST, constants: dict[str, str]) -> str:
 
 def messages_of(path):
     """Yield a file's strings other than docstrings, with its constants filled in."""
-    constants, skipped = {"SAVE_FIRST": SAVE_FIRST}, set()
+    constants = {"SAVE_FIRST": SAVE_FIRST}
+    skipped = set()
     for node in nodes_of(path):
         if isinstance(node, ast.Assign) and isinstance(node.targets[0], ast.Name):
             constants[node.targets[0].id] = text_of(node.value, constants)

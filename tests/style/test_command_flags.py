@@ -88,7 +88,9 @@ def module_of(name: str) -> tuple[dict[str, ast.AST], set[str]]:
 @cache
 def strings_reached_from(function: str) -> set[str]:
     """Return the string literals in a function and in all that it refers to, at any depth."""
-    strings, seen, left = set(), set(), [tuple(function.rsplit(".", 1))]
+    strings = set()
+    seen = set()
+    left = [tuple(function.rsplit(".", 1))]
     while left:
         module, name = place = left.pop()
         definitions, modules = module_of(module)

@@ -79,7 +79,8 @@ def test_a_run_that_pytest_rejects_fails(release, capsys):
 
 
 def test_a_terminated_run_leaves_no_process_and_no_files(release, tmp_path):
-    pid_path, temporary = tmp_path / "pid", tmp_path / "temporary"
+    pid_path = tmp_path / "pid"
+    temporary = tmp_path / "temporary"
     temporary.mkdir()
     Path("tests/client/test_waiting.py").write_text(
         "import os, pathlib, time\n"

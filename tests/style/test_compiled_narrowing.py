@@ -35,7 +35,8 @@ def find_narrowed(paths: list[str]) -> Iterator[str]:
     def is_narrowed(one: nodes.Expression) -> bool:
         owner = isinstance(one, nodes.MemberExpr) and types.get_proper_type(found.get(one.expr))
         symbol = isinstance(owner, types.Instance) and owner.type.get(one.name)
-        declared, actual = symbol and symbol.type, found.get(one)
+        declared = symbol and symbol.type
+        actual = found.get(one)
         return is_union(declared) and actual is not None and not is_union(actual)
 
     def is_union(one: object) -> bool:

@@ -35,7 +35,8 @@ def test_the_blocks_of_the_guide_run_in_order(
 ) -> None:
     """tests/testing/test_plugin.py runs those for etcd3 and aetcd, which are not installed here."""
     monkeypatch.chdir(tmp_path)
-    skipped, scope = [library_block("etcd3"), library_block("aetcd")], {}
+    skipped = [library_block("etcd3"), library_block("aetcd")]
+    scope = {}
     for block in python_blocks("python.md"):
         if block not in skipped:
             exec(block, scope)

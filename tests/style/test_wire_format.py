@@ -44,7 +44,8 @@ def test_generated_files_are_current() -> None:
 def test_no_raw_tags_outside_pb() -> None:
     found = []
     for path in python_files("etcdpy"):
-        source, name = path.read_bytes(), path.relative_to(ROOT / "etcdpy").as_posix()
+        source = path.read_bytes()
+        name = path.relative_to(ROOT / "etcdpy").as_posix()
         is_other_format = name.startswith(OTHER_FORMATS) and b"etcdpy.pb.wire" not in source
         if not name.startswith("pb/") and not is_other_format:
             lines = source.splitlines()

@@ -26,7 +26,8 @@ def test_a_server_starts_while_the_time_is_faked(fake):
 
 @pytest.mark.etcd(process=True, client_certs=True, users={"alice": "secret"})
 def test_all_faults_work_in_a_child_process(etcd_cluster):
-    cluster, client = etcd_cluster, etcd_cluster.connect(user="alice")
+    cluster = etcd_cluster
+    client = etcd_cluster.connect(user="alice")
     (child,) = psutil.Process().children()
     assert child.net_connections()
     with aioresponses() as mocked, freeze_time("2001-01-01"):

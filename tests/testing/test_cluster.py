@@ -9,7 +9,8 @@ from tests.harness.deadlines import DEADLINE_S
 
 
 def test_a_killed_leader_is_replaced_and_catches_up(etcd_cluster: EtcdCluster) -> None:
-    old, urls = etcd_cluster.leader, etcd_cluster.client_urls
+    old = etcd_cluster.leader
+    urls = etcd_cluster.client_urls
     etcd_cluster.kill(old)
     assert old in etcd_cluster.followers
     etcd_cluster.client.put("/a", "1")
@@ -90,7 +91,8 @@ def test_a_wiped_leader_and_a_damaged_member_return_with_all_data_under_new_ids(
     for number in range(10):
         etcd_cluster.client.put(f"/{number}", "1")
     for fault in (etcd_cluster.wipe, etcd_cluster.damage):
-        member, before = etcd_cluster.leader, ids_of_voters(etcd_cluster)
+        member = etcd_cluster.leader
+        before = ids_of_voters(etcd_cluster)
         fault(member)
         assert etcd_cluster.leader is not member
         etcd_cluster.wait_for_repair(member)

@@ -69,7 +69,8 @@ def test_advance_is_no_outage_for_a_renewed_v2_key(etcd: Etcd) -> None:
 
 
 def test_advance_expires_a_lease_that_is_kept_alive_and_its_client_knows(etcd: Etcd) -> None:
-    short, long = etcd.client.lock("a", ttl=1000), etcd.connect().lock("b", ttl=9000)
+    short = etcd.client.lock("a", ttl=1000)
+    long = etcd.connect().lock("b", ttl=9000)
     short.acquire()
     long.acquire()
     etcd.advance(1000)
@@ -168,7 +169,8 @@ def test_it_is_usable_only_between_start_and_stop() -> None:
     with pytest.raises(RuntimeError, match="call start"):
         etcd.connect()
     with etcd:
-        client, ca_file = etcd.client, Path(etcd.ca_file)
+        client = etcd.client
+        ca_file = Path(etcd.ca_file)
         with pytest.raises(ValueError, match="not negative"):
             etcd.advance(-1)
     etcd.stop()

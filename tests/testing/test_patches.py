@@ -29,7 +29,8 @@ with etcdpy.testing.Etcd(tls=True) as etcd:
 
 
 def test_a_restart_keeps_the_data_the_port_and_the_watches(etcd: Etcd) -> None:
-    url, lease = etcd.client_url, etcd.client.lease(60)
+    url = etcd.client_url
+    lease = etcd.client.lease(60)
     etcd.client.put("a", "1", lease=lease)
     with etcd.client.watch("b") as watch:
         etcd.restart()

@@ -14,7 +14,8 @@ Costs = Mapping[str, float | None]
 
 
 def read(path: Path = PATH) -> dict[str, float | None]:
-    costs, module = {}, ""
+    costs = {}
+    module = ""
     for line in path.read_text().splitlines():
         if line.startswith(" "):
             cost, name = line.split()
@@ -25,7 +26,8 @@ def read(path: Path = PATH) -> dict[str, float | None]:
 
 
 def write(costs: Costs, path: Path = PATH) -> None:
-    lines, last_module = [], ""
+    lines = []
+    last_module = ""
     for test, cost_s in sorted(costs.items()):
         module, _, name = test.partition("::")
         if module != last_module:

@@ -25,13 +25,16 @@ class Meter:
     """Attaches the costs of each case, and of the shared fixtures it sets up, to its report."""
 
     def __init__(self) -> None:
-        self._at_s, self._own_s, self._children_s = _monotonic(), _process_time(), 0.0
+        self._at_s = _monotonic()
+        self._own_s = _process_time()
+        self._children_s = 0.0
         self._case_s = 0.0
         self._fixtures_s: Counter[str] = Counter()
 
     def _take_s(self) -> float:
         """Return the cost of everything since the last call."""
-        took_s, own_s = _monotonic() - self._at_s, _process_time() - self._own_s
+        took_s = _monotonic() - self._at_s
+        own_s = _process_time() - self._own_s
         children_s = self._children_s if took_s < _SHORT_S else _count_children_s()
         cost_s = max(own_s + children_s - self._children_s, took_s * WAITING_SHARE)
         self._at_s, self._own_s, self._children_s = _monotonic(), _process_time(), children_s
@@ -39,7 +42,8 @@ class Meter:
 
     def pytest_runtest_logstart(self) -> None:
         self._take_s()
-        self._case_s, self._fixtures_s = 0.0, Counter()
+        self._case_s = 0.0
+        self._fixtures_s = Counter()
 
     @pytest.hookimpl(wrapper=True)
     def pytest_fixture_setup(self, fixturedef: pytest.FixtureDef) -> Generator[None, None, object]:
@@ -83,7 +87,8 @@ class Recorder:
         self._user_counts: Counter[tuple[str, str]] = Counter()
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
-        cases, module = self._cases[without_case(report.nodeid)], report.nodeid.partition("::")[0]
+        cases = self._cases[without_case(report.nodeid)]
+        module = report.nodeid.partition("::")[0]
         if report.when == "call" and (not report.skipped or hasattr(report, "wasxfail")):
             case_s, fixtures_s, used = report.cost
             cases.append((case_s, used))
@@ -91,7 +96,8 @@ class Recorder:
             self._user_counts.update((module, name) for name in used)
 
     def _mean_s(self, test: str) -> float | None:
-        module, cases = test.partition("::")[0], self._cases[test]
+        module = test.partition("::")[0]
+        cases = self._cases[test]
         total_s = sum(case_s for case_s, _ in cases)
         for fixture in ((module, name) for _, used in cases for name in used):
             total_s += self._fixtures_s[fixture] / self._user_counts[fixture]

@@ -75,7 +75,8 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     if (tier := config.getoption("tier")) is None:
         return
-    tests, measured = defaultdict(list), _read_costs()
+    tests = defaultdict(list)
+    measured = _read_costs()
     for item in items:
         if not any(map(item.get_closest_marker, _OUTSIDE)):
             # Our cases are chosen apart from the real etcd's, so that they cannot be crowded out.

@@ -34,10 +34,12 @@ def test_any_difference_in_a_node_changes_the_digest(changed: dict[str, object])
 
 
 def test_indexes_are_covered() -> None:
-    one, two = tree_of(), tree_of()
+    one = tree_of()
+    two = tree_of()
     writes.set_(two, b"/1/a", value=b"v", now_ns=NOW_NS)
     assert one.digest() != two.digest()
-    three, four = tree_of(), tree_of()
+    three = tree_of()
+    four = tree_of()
     writes.set_(three, b"/1/a", value=b"w", now_ns=NOW_NS)
     writes.update(four, b"/1/a", value=b"w", now_ns=NOW_NS)  # keeps the created index
     assert three.digest() != four.digest()
@@ -49,7 +51,8 @@ def test_indexes_are_covered() -> None:
 
 
 def test_insertion_order_and_counters_are_not_covered() -> None:
-    one, two = Tree(), Tree()
+    one = Tree()
+    two = Tree()
     writes.set_(one, b"/1/a", now_ns=0)
     writes.set_(one, b"/1/b", now_ns=0)
     writes.set_(two, b"/1/b", now_ns=0)

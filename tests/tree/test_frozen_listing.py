@@ -163,7 +163,8 @@ def test_the_size_counts_the_listed_paths_and_values(
 
 
 def test_names_are_sorted_by_their_bytes() -> None:
-    names, tree = ["é", "~", "b", "aa", "a-b", "a b", "a", "Z", "B", "A", "9", "10"], Tree()
+    names = ["é", "~", "b", "aa", "a-b", "a b", "a", "Z", "B", "A", "9", "10"]
+    tree = Tree()
     for name in names:
         writes.set_(tree, b"/1/" + name.encode(), value=b"", now_ns=0)
     assert [node.key[3:].decode() for node in list_below(tree, b"/1")] == names[::-1]

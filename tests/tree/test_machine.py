@@ -15,7 +15,8 @@ from tests.tree.rows import rows
 
 @pytest.mark.parametrize("version", [b"3.4.0", b"three"])
 def test_a_snapshot_is_restored_only_if_its_membership_is_valid(version: bytes) -> None:
-    tree, restorer = Tree(), ClusterRestorer()
+    tree = Tree()
+    restorer = ClusterRestorer()
     stored_membership.add_member(tree, stored_membership.Member(1, ("http://a:1",)), 0)
     writes.set_(tree, stored_membership.CLUSTER_VERSION, value=version, now_ns=0)
     for row in rows(tree):
@@ -29,7 +30,8 @@ def test_a_snapshot_is_restored_only_if_its_membership_is_valid(version: bytes) 
 
 @pytest.mark.interpreted
 def test_a_watch_that_a_snapshot_leaves_behind_is_aborted() -> None:
-    tree, later = Tree(), Tree()
+    tree = Tree()
+    later = Tree()
     watcher = tree.watch(b"/1/a", is_recursive=False, is_stream=True, since=0)
     watcher.owner = owner = mock.Mock()
     later.index, later.history = 5_000, History()

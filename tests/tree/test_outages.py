@@ -19,7 +19,10 @@ class Clocked:
     """A tree whose leader proposes a SYNC twice a second. `ended` has the times of expiries."""
 
     def __init__(self):
-        self.tree, self.now_s, self.ended, self.spares = Tree(), 0.0, {}, True
+        self.tree = Tree()
+        self.now_s = 0.0
+        self.ended = {}
+        self.spares = True
         self.sync()
 
     @property
@@ -149,7 +152,8 @@ def test_outages_count_again_after_the_clock_is_set_far_back():
 
 
 def test_many_spared_keys_delay_no_other_and_a_running_capture_sees_them():
-    clocked, chance = Clocked(), random.Random(1)
+    clocked = Clocked()
+    chance = random.Random(1)
     for number in range(3_000):
         clocked.renewed(b"%d/%d" % (number % 3, number), chance.randint(5, 12))
     clocked.write(b"once", 13)
@@ -160,7 +164,8 @@ def test_many_spared_keys_delay_no_other_and_a_running_capture_sees_them():
     writes.delete(clocked.tree, b"/1/1", is_dir=True, is_recursive=True, now_ns=0)
     assert clocked.ended == {b"once": 15}
     copy = Clocked()
-    copy.tree, copy.now_s = restore([*taken, *live, *capture.final_rows()]), 15.0
+    copy.tree = restore([*taken, *live, *capture.final_rows()])
+    copy.now_s = 15.0
     for one in (clocked, copy):
         one.ended.clear()
         one.work(13)

@@ -84,7 +84,8 @@ def test_no_watch_gets_a_wrong_answer(seed, depth):
             path = b"/".join([b"/1", *chance.choices(NAMES, k=chance.randint(0, 4))])
             if chance.random() < 0.2:
                 path = job_path(chance.randrange(step + 1), chance.randint(0, depth))
-            since, is_recursive = chance.randint(1, tree.index), chance.random() < 0.5
+            since = chance.randint(1, tree.index)
+            is_recursive = chance.random() < 0.5
             lists = [at[path], below[path] * is_recursive, *map(removed.get, ancestors(path))]
             later = [one[bisect_left(one, since)] for one in lists if one and one[-1] >= since]
             found = first_index(tree, path, since, is_recursive=is_recursive)
@@ -124,7 +125,8 @@ def test_a_quiet_key_resumes_after_many_unique_keys_and_a_restart(directory):
     ids=["state", "chains", "binary"],
 )
 def test_a_deep_and_busy_tree_costs_no_watch_on_another_path(path_of):
-    tree, quiet = Tree(), [b"/1/config", b"/1/locks", b"/1/app/services"]
+    tree = Tree()
+    quiet = [b"/1/config", b"/1/locks", b"/1/app/services"]
     for path in quiet:
         since = writes.set_(tree, path + b"/a", now_ns=0).index + 1
     for number in range(8_000):
@@ -136,7 +138,8 @@ def test_a_deep_and_busy_tree_costs_no_watch_on_another_path(path_of):
 
 
 def test_a_fold_takes_a_few_calls_for_each_mark_however_deep_it_is():
-    tree, past = Tree(), PastEventPaths()
+    tree = Tree()
+    past = PastEventPaths()
     names = (f"{number:08b}" + "a" * 50 for number in range(MARKS_COUNT_MAX // 50))
     events = [writes.set_(tree, b"/1/" + "/".join(one).encode(), now_ns=0) for one in names]
     with cProfile.Profile() as profile:
@@ -188,7 +191,8 @@ def test_large_values_leave_the_history_before_the_events_of_other_keys():
 
 
 def test_only_the_removal_of_a_directory_concerns_the_paths_below_it():
-    tree, paths = Tree(), PastEventPaths()
+    tree = Tree()
+    paths = PastEventPaths()
     writes.set_(tree, b"/1/f", now_ns=0)
     paths.add(writes.delete(tree, b"/1/f", is_dir=False, is_recursive=False, now_ns=0))
     paths.add(writes.set_(tree, b"/1/d", is_dir=True, now_ns=0))

@@ -140,7 +140,8 @@ def test_a_file_that_replaces_a_directory_removes_its_contents() -> None:
 
 
 def test_replacing_the_state_invalidates_a_capture() -> None:
-    tree, other = Tree(), Tree()
+    tree = Tree()
+    other = Tree()
     writes.set_(other, b"/1/a", now_ns=NOW_NS)
     capture = Capture(tree)
     assert not capture.is_invalidated

@@ -70,7 +70,8 @@ def received(watcher: Watcher) -> list[int]:
 
 def test_the_tree_continues_as_the_other_tree_would() -> None:
     before, after = [set_key(b"/1/a")], [set_key(b"/1/b/c"), remove(b"/1/a")]
-    tree, later = tree_after(before), [set_key(b"/1/d"), remove(b"/1/b")]
+    tree = tree_after(before)
+    later = [set_key(b"/1/d"), remove(b"/1/b")]
     jump(tree, tree_after(before, after))
     assert tree.digest() == tree_after(before, after).digest()
     run(tree, later)
@@ -108,7 +109,8 @@ def test_a_watch_with_an_index_finds_events_from_the_jump() -> None:
 
 def test_events_of_the_jump_are_delivered_once_and_in_order() -> None:
     tree = tree_after([set_key(b"/1/a")])
-    stream, single = watch(tree, b"/1/a", "s"), watch(tree, b"/1/a")
+    stream = watch(tree, b"/1/a", "s")
+    single = watch(tree, b"/1/a")
     _, ready = jump(tree, tree_after([set_key(b"/1/a")], [set_key(b"/1/a")] * 3))
     assert ready == [stream, single]
     assert (received(stream), received(single)) == ([2, 3, 4], [2])
@@ -293,7 +295,8 @@ def test_a_watcher_receives_the_same_events_as_live_or_is_aborted(
     before: list[Command], after: list[Command], filled: int, watched: Watch
 ) -> None:
     after = [*filler(filled), *after]
-    tree, other = tree_after(before), tree_after(before, after)
+    tree = tree_after(before)
+    other = tree_after(before, after)
     since = tree.index + watched.ahead if watched.ahead else 0
     watcher = tree.watch(
         watched.path,

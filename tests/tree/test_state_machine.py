@@ -228,8 +228,10 @@ class TreeMachine(RuleBasedStateMachine):
     ) -> None:
         """Write a large value, a long name, or a directory of many nodes."""
         self.large_writes_left -= 1
-        random, path = Random(seed), self.path(where).rstrip(b"/")
-        names, value = [b"large"], b"x"
+        random = Random(seed)
+        path = self.path(where).rstrip(b"/")
+        names = [b"large"]
+        value = b"x"
         shape = random.choice(["value", "value", "name", "nodes"])
         if shape == "value":
             value = filled(random, draw_bytes(random, VALUE_BYTES_MAX))
@@ -289,7 +291,8 @@ class TreeMachine(RuleBasedStateMachine):
         self.watch(path, True, True, 0)
 
     def watch(self, path: bytes, is_recursive: bool, is_stream: bool, since: int) -> None:
-        start_index, node = self.tree.index, self.tree.find_node(path)
+        start_index = self.tree.index
+        node = self.tree.find_node(path)
         is_sure = self.tree.history.covers(path, since or start_index + 1, start_index, node)
         options = {"is_recursive": is_recursive, "is_stream": is_stream, "since": since}
         pair = self.run_both(

@@ -12,7 +12,8 @@ from etcdpy.tree.stored_membership import Member, MembershipFailure
 from etcdpy.tree.tree import Tree, apply
 from tests.tree import writes
 
-ID_1, ID_2 = 0x9E737FEBB6B99EEE, 0x5302E706B84D961
+ID_1 = 0x9E737FEBB6B99EEE
+ID_2 = 0x5302E706B84D961
 URLS = ("http://127.0.0.1:2380",)
 
 

@@ -133,7 +133,8 @@ def test_an_error_has_its_cause_is_counted_and_changes_nothing(
     tree: Tree, case: tuple[Write, str, bytes, int, bytes]
 ) -> None:
     write, counters, path, code, cause = case
-    before, counted = tree.digest(), tree.stats.as_json(0)
+    before = tree.digest()
+    counted = tree.stats.as_json(0)
     with pytest.raises(EtcdError) as caught:
         write(tree, path)
     assert caught.value.args == (code, cause, 3)

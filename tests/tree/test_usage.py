@@ -95,7 +95,8 @@ def test_a_small_directory_leaves_no_garbage() -> None:
 
 
 def test_a_replacement_tree_brings_its_own_usage() -> None:
-    tree, other = Tree(), Tree()
+    tree = Tree()
+    other = Tree()
     put(tree, b"/1/a", b"xxx")
     put(other, b"/1/b/c", b"y")
     replace_state(tree, other)
@@ -105,7 +106,8 @@ def test_a_replacement_tree_brings_its_own_usage() -> None:
 
 
 def test_the_nodes_of_a_replaced_tree_are_swept_and_not_counted() -> None:
-    tree, other = Tree(), Tree()
+    tree = Tree()
+    other = Tree()
     for number in range(1_000):
         put(tree, b"/1/d%d/k" % number, b"xxx")
     put(other, b"/1/b", b"y")
@@ -123,7 +125,8 @@ def test_the_nodes_of_a_replaced_tree_are_swept_and_not_counted() -> None:
 
 
 def test_a_tree_with_an_open_listing_is_not_swept() -> None:
-    tree, other = Tree(), Tree()
+    tree = Tree()
+    other = Tree()
     put(tree, b"/1/a", b"xxx")
     listing = FrozenListing(tree, b"/1", is_recursive=True, is_sorted=False, now_ns=0)
     replace_state(tree, other)
@@ -136,7 +139,8 @@ def test_a_tree_with_an_open_listing_is_not_swept() -> None:
 
 @pytest.mark.parametrize("count", [2, BIG])
 def test_the_files_of_a_removed_directory_are_counted_exactly(count: int) -> None:
-    tree, counts = Tree(), []
+    tree = Tree()
+    counts = []
     for number in range(count):
         put(tree, b"/1/d/%d/%d" % (number % 7, number))
     delete(tree, b"/1/d")

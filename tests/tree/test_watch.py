@@ -110,7 +110,8 @@ def test_a_removed_directory_notifies_the_watchers_of_its_contents(
 @pytest.mark.parametrize("action", ["delete", "compareAndDelete", "expire"])
 def test_a_stream_on_the_removed_key_receives_the_removal_twice(tree: Tree, action: str) -> None:
     writes.update(tree, b"/1/d/f", value=b"1", expiration_ns=NOW_NS, now_ns=NOW_NS)
-    exact, above = watch(tree, b"/1/d/f", "s"), watch(tree, b"/1/d", "rs")
+    exact = watch(tree, b"/1/d/f", "s")
+    above = watch(tree, b"/1/d", "rs")
     if action == "delete":
         writes.delete(tree, b"/1/d/f", is_dir=False, is_recursive=False, now_ns=NOW_NS)
     elif action == "compareAndDelete":
@@ -145,11 +146,9 @@ def test_hidden_keys_do_not_notify_watchers_above(
 
 
 def test_a_removed_hidden_directory_notifies_watchers_inside_but_not_above(tree: Tree) -> None:
-    inside, at, above = (
-        watch(tree, b"/1/d/_h/k"),
-        watch(tree, b"/1/d/_h"),
-        watch(tree, b"/1/d", "r"),
-    )
+    inside = watch(tree, b"/1/d/_h/k")
+    at = watch(tree, b"/1/d/_h")
+    above = watch(tree, b"/1/d", "r")
     writes.delete(tree, b"/1/d/_h", is_dir=False, is_recursive=True, now_ns=0)
     assert (received(inside), received(at), received(above)) == (1, 1, 0)
 
@@ -208,7 +207,9 @@ def test_rejected_writes_notify_no_watcher(tree: Tree) -> None:
 
 
 def test_ready_lists_each_notified_watcher_once_until_taken(tree: Tree) -> None:
-    one, two, _ = watch(tree, b"/1", "rs"), watch(tree, b"/1/d/f"), watch(tree, b"/1/x", "r")
+    one = watch(tree, b"/1", "rs")
+    two = watch(tree, b"/1/d/f")
+    _ = watch(tree, b"/1/x", "r")
     assert not tree.hub.ready
     writes.set_(tree, b"/1/d/f", now_ns=0)
     writes.set_(tree, b"/1/d/f", now_ns=0)
@@ -221,7 +222,9 @@ def test_ready_lists_each_notified_watcher_once_until_taken(tree: Tree) -> None:
 
 
 def test_unwatch_is_harmless_after_the_end(tree: Tree) -> None:
-    ended, waiting, neighbour = (watch(tree, b"/1/d/f"), watch(tree, b"/1/x"), watch(tree, b"/1/x"))
+    ended = watch(tree, b"/1/d/f")
+    waiting = watch(tree, b"/1/x")
+    neighbour = watch(tree, b"/1/x")
     writes.set_(tree, b"/1/d/f", now_ns=0)
     for watcher in (ended, waiting, waiting):
         tree.unwatch(watcher)

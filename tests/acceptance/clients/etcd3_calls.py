@@ -115,7 +115,8 @@ def watches(client: Any) -> None:
 
 
 def describe_event(event: Any) -> list[Any]:
-    kind, before = type(event).__name__, event.prev_value
+    kind = type(event).__name__
+    before = event.prev_value
     return [kind, event.key, event.value, event.version, event.mod_revision - reporter.base, before]
 
 

@@ -15,8 +15,12 @@ THREADS_MAX = 128
 
 class Driver:
     def __init__(self, urls, *, user=None, password=None, ca=None, cert=None, key=None, **_):
-        self.urls, self.user, self.password = urls, user, password
-        self.ca, self.cert, self.key = ca, cert, key
+        self.urls = urls
+        self.user = user
+        self.password = password
+        self.ca = ca
+        self.cert = cert
+        self.key = key
         first = urlsplit(urls[0])
         self.scheme, self.host, self.port = first.scheme, first.hostname, first.port
 
@@ -232,7 +236,8 @@ DRIVERS = {
 
 def main():
     driver = DRIVERS[sys.argv[1]](**json.loads(sys.argv[2]))
-    loop, output = asyncio.new_event_loop(), threading.Lock()
+    loop = asyncio.new_event_loop()
+    output = threading.Lock()
     threading.Thread(target=loop.run_forever, daemon=True).start()
 
     def finish(result):
@@ -241,7 +246,8 @@ def main():
         return result
 
     def run(command):
-        number, op = command.pop("id"), command.pop("op")
+        number = command.pop("id")
+        op = command.pop("op")
 
         def send(**fields):
             with output:

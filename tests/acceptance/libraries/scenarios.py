@@ -43,7 +43,8 @@ class Trial(ExitStack):
         self.prefix = f"/{uuid.uuid4().hex[:8]}/"
         self.faults: set[str] = set()
         self.ignored = {self.prefix + PROBE}  # keys that need not be stored or seen
-        self._command, self.silence_s = command, silence_s
+        self._command = command
+        self.silence_s = silence_s
 
     def connect(self, *members: Member, **settings: Any) -> None:
         """Start the driver. By default it gets the cluster's members, the followers first."""
@@ -178,10 +179,12 @@ def long_list(trial: Trial) -> None:
 
 def _disrupt(trial: Trial, stop: Callable[[], None], is_graceful: bool) -> None:
     """Stop a member under writes and a watch, and start it again. Writes may fail in between."""
-    watch, before = trial.watch(), trial.stored()
+    watch = trial.watch()
+    before = trial.stored()
     pairs = trial.pairs(640, 10)  # fewer than the 1,000 events that v2 keeps for a slow watch
     patience_s = PATIENCE_S if is_graceful else ABANDON_AFTER_S
-    early, is_stopping = list(pairs)[: 4 * WRITERS], threading.Event()
+    early = list(pairs)[: 4 * WRITERS]
+    is_stopping = threading.Event()
 
     def write(key: str) -> bool:
         if key not in early:
@@ -204,7 +207,8 @@ def _disrupt(trial: Trial, stop: Callable[[], None], is_graceful: bool) -> None:
     else:
         trial.ignored |= pairs.keys() - acknowledged  # they may still be applied
     trial.servers.cluster.restart()
-    last, deadline = trial.prefix + "last", time.monotonic() + PATIENCE_S
+    last = trial.prefix + "last"
+    deadline = time.monotonic() + PATIENCE_S
     while not trial.try_put(last, "x") and time.monotonic() < deadline:
         time.sleep(0.05)
     stored = trial.stored().pairs
@@ -268,7 +272,8 @@ def suspended_member(trial: Trial) -> None:
 
 def expired_token(trial: Trial) -> None:
     """After the token has expired, an open watch continues and a write succeeds."""
-    key, settings = trial.prefix + "later", {"user": LOGIN["name"], "password": LOGIN["password"]}
+    key = trial.prefix + "later"
+    settings = {"user": LOGIN["name"], "password": LOGIN["password"]}
     if Feature.TLS in trial.lacks:
         member = trial.servers.with_auth
     else:  # python-etcd3 sends its token only over TLS

@@ -30,7 +30,9 @@ class Servers(ExitStack):
     def __init__(self, kind: Kind, directory: Path, sources: Path) -> None:
         """`sources` is where etcdpy is imported from."""
         super().__init__()
-        self.kind, self._directory, self._sources = kind, directory, sources
+        self.kind = kind
+        self._directory = directory
+        self._sources = sources
         self._unready: dict[Unready, list[Member]] = {}
 
     @cached_property
@@ -59,7 +61,8 @@ class Servers(ExitStack):
     @cached_property
     def with_tls(self) -> Member:
         """A member that requires client certificates."""
-        flags, tls = self.files.flags(), self.files.context()
+        flags = self.files.flags()
+        tls = self.files.context()
         return self._start(SecureMember(self.kind, self._directory / "tls", *flags, tls=tls))
 
     @cached_property
@@ -70,7 +73,8 @@ class Servers(ExitStack):
     @cached_property
     def with_auth_and_tls(self) -> Member:
         """Like `with_auth`, with a server certificate."""
-        flags, directory = (*AUTH_FLAGS, *self.files.server.flags()), self._directory / "auth-tls"
+        flags = (*AUTH_FLAGS, *self.files.server.flags())
+        directory = self._directory / "auth-tls"
         member = SecureMember(self.kind, directory, *flags, tls=self.files.context())
         return self._start_with_auth(member)
 

@@ -21,7 +21,8 @@ def test_jobs_run_in_parallel_up_to_the_limit() -> None:
 
 
 def test_a_failed_or_cancelled_job_does_not_stop_the_others() -> None:
-    gate, ran = threading.Event(), []
+    gate = threading.Event()
+    ran = []
     with DaemonThreads("test") as threads:
         threads.submit(gate.wait)
         assert threads.submit(ran.append, "cancelled").cancel()

@@ -79,7 +79,8 @@ def test_the_incremental_collector_scans_few_old_objects(
 
 
 def test_a_server_never_scans_the_entries_of_its_key_index() -> None:
-    before, index = gc.get_threshold(), KeyIndex()
+    before = gc.get_threshold()
+    index = KeyIndex()
     try:
         tune_gc()
     finally:

@@ -9,7 +9,8 @@ from etcdpy.base.system import memory
 from etcdpy.server.settings.config import Config
 from tests.base.system.cgroup_files import CGROUP_V1_MOUNTS, CGROUP_V2_MOUNTS, write
 
-MIB, GIB = 1024**2, 1024**3
+MIB = 1024**2
+GIB = 1024**3
 #: What cgroup v1 reports for a group without a limit.
 UNLIMITED = "9223372036854771712\n"
 

@@ -39,7 +39,8 @@ def test_it_needs_a_limit_that_is_meant_for_this_process(monkeypatch, limit_us, 
 def outside(monkeypatch, tmp_path):
     """Replace the clock, the loop, systemd and `/proc`. Each sleep ends the watchdog's thread."""
     fake = mock.Mock()
-    fake.monotonic.return_value, fake.sleep.side_effect = 100, InterruptedError
+    fake.monotonic.return_value = 100
+    fake.sleep.side_effect = InterruptedError
     monkeypatch.setattr(watchdog, "time", fake)
     monkeypatch.setattr(watchdog, "running_loop", lambda: fake)
     monkeypatch.setattr(watchdog, "send_to_systemd", fake.send)

@@ -18,7 +18,8 @@ from tests.harness.deadlines import DEADLINE_S
 )
 def test_the_response_decides_whether_the_connection_is_kept(head, is_kept, monkeypatch):
     monkeypatch.setattr(http1, "_IDLE_S_MAX", DEADLINE_S)
-    server, keep_alive = http1.Server("a", 1, None, "a"), http1.KeepAlive()
+    server = http1.Server("a", 1, None, "a")
+    keep_alive = http1.KeepAlive()
     ours, theirs = socket.socketpair()
     with ours, theirs:
         keep_alive.put(server, ours)

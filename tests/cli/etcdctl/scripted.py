@@ -36,7 +36,9 @@ class Scripted(grpc.GenericRpcHandler):
             return None
 
         def respond(requests: Iterator[bytes], context: grpc.ServicerContext) -> Iterator[bytes]:
-            request, responses, ended = next(requests), self._responses[name], Event()
+            request = next(requests)
+            responses = self._responses[name]
+            ended = Event()
             self.requests[name].append(request)
             self.metadata[name] = dict(details.invocation_metadata)
             is_active = context.add_callback(ended.set)

@@ -65,7 +65,8 @@ def data_dir(database: Path, tmp_path: Path) -> Path:
 
 
 def test_the_hash_of_a_snapshot_is_the_hash_of_its_server(ctl: Etcdctl, tmp_path: Path) -> None:
-    lease, file = ctl("lease", "grant", "600").split()[1], tmp_path / "db"
+    lease = ctl("lease", "grant", "600").split()[1]
+    file = tmp_path / "db"
     for args in ("put a 1", "put b 1", "put a 2", "del b", f"put c 1 --lease={lease}", "del a"):
         ctl(*args.split())
     for compacted in (-1, 5):
@@ -189,7 +190,8 @@ def test_a_restored_directory_has_no_v2_content(data_dir: Path) -> None:
 
 
 def test_migrate_explains_that_it_does_not_apply_and_changes_nothing(data_dir: Path) -> None:
-    before, args = contents(data_dir), ("migrate", "--data-dir", data_dir)
+    before = contents(data_dir)
+    args = ("migrate", "--data-dir", data_dir)
     code, _, err = etcdutl(*args, "--target-version", "3.5", "--force")
     assert code == 1
     assert f"migrate does not apply to {data_dir}, even with --force" in err
@@ -203,7 +205,9 @@ class Clock:
     """Virtual time for `locking`; `release` is called once `release_s` has passed."""
 
     def __init__(self, release_s: float, release: object) -> None:
-        self.now_s, self._release_s, self._release = 0.0, release_s, release
+        self.now_s = 0.0
+        self._release_s = release_s
+        self._release = release
 
     def monotonic(self) -> float:
         return self.now_s
@@ -229,10 +233,12 @@ def test_a_lock_is_awaited_until_the_timeout(
 ) -> None:
     database = data_dir.with_name("db")
     if command in ("hashkv", "snapshot status"):
-        holder, args = database.open("rb"), [database]
+        holder = database.open("rb")
+        args = [database]
         fcntl.flock(holder, fcntl.LOCK_EX)  # as a running etcd does
     else:
-        holder, args = DataDir.open(OsFiles(), str(data_dir)), ["--data-dir", data_dir]
+        holder = DataDir.open(OsFiles(), str(data_dir))
+        args = ["--data-dir", data_dir]
         args += ["--backup-dir", data_dir.with_name("copy")] if command == "backup" else []
     with patch.object(file_lock, "time", Clock(release_s, holder.close)) as clock:
         found, _, err = etcdutl(*command.split(), *args, *flags.split())

@@ -47,7 +47,8 @@ def test_v3_says_that_the_permissions_of_user_add_belong_to_v2(member):
 
 
 def test_save_and_verify_fail_only_if_stored_v2_keys_are_omitted(member, tmp_path):
-    path, allow = tmp_path / "backup.db", "--allow-missing-v2"
+    path = tmp_path / "backup.db"
+    allow = "--allow-missing-v2"
     succeed(member, "auth", "enable", api="2")
     succeed(member, "snapshot", "save", path)
     assert verify(path, "--quiet") == (0, "", "")

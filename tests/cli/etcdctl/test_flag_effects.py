@@ -97,7 +97,8 @@ def test_endpoints_come_from_srv_records(ctl: Etcdctl, monkeypatch: pytest.Monke
 
     monkeypatch.setattr(discovery, "resolver", SimpleNamespace(resolve=resolve))
     args = ("endpoint", "status", "--discovery-srv=ex.test")
-    found, given = f"http://localhost:{ctl.member.client_port}", ctl.member.client_url
+    found = f"http://localhost:{ctl.member.client_port}"
+    given = ctl.member.client_url
     assert ctl(*args, "--discovery-srv-name=blue").startswith(f"{found},")
     assert ctl(*args).startswith(f"{given},")
     _, out, err = ctl.run(*args, "--discovery-srv-name=blue", "--insecure-discovery=false")

@@ -106,7 +106,8 @@ def test_a_restore_to_format_4_leaves_no_version_files(source, tmp_path: Path) -
 @pytest.mark.parametrize("name", ["old_source", "source"])
 def test_reading_commands_change_nothing_and_a_copy_starts(request, name, tmp_path: Path) -> None:
     member, state = request.getfixturevalue(name)
-    path, copy = tmp_path / "source", tmp_path / "copy"
+    path = tmp_path / "source"
+    copy = tmp_path / "copy"
     shutil.copytree(member.data_dir, path)
     (path / "LOCK").unlink()
     if "--max-feature-level=5" in member.options:
@@ -149,7 +150,8 @@ def test_a_truncated_index_is_named_and_repaired(source, tmp_path: Path) -> None
 )
 def test_memory_does_not_grow_with_the_values(args: tuple[str, ...], tmp_path: Path) -> None:
     """The keys have a lease that is missing, which makes a restore read the file again."""
-    path, items = tmp_path / "db", []
+    path = tmp_path / "db"
+    items = []
     for at in range(2, 102):
         kv = encode_kv(b"%d" % at, bytes(200_000), created=at, modified=at, version=1, lease=at % 2)
         items.append((at.to_bytes(8) + b"_" + bytes(8), strip_tag_and_length(kv)))

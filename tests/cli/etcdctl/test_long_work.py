@@ -67,7 +67,8 @@ def revision_of(member: Member) -> int:
 
 
 def test_a_watch_resumes_where_it_stopped(member: Member, tmp_path: Path) -> None:
-    state, args = tmp_path / "state", ("watch", "--prefix", "w/")
+    state = tmp_path / "state"
+    args = ("watch", "--prefix", "w/")
     assert run_until(member, state, revision_of(member), *args) == b""
     for key in ("w/1", "w/2"):
         ctl(member, "put", key, "v")
@@ -96,7 +97,8 @@ def test_a_snapshot_is_written_to_a_pipe_but_not_to_a_terminal(
 ) -> None:
     (tmp_path / "db").write_bytes(ctl(member, "snapshot", "save", "-"))
     assert ctl(member, "snapshot", "status", str(tmp_path / "db")).count(b", ") == 3
-    args, variables = ("snapshot", "save", "-"), {"ETCDCTL_ENDPOINTS": member.client_url}
+    args = ("snapshot", "save", "-")
+    variables = {"ETCDCTL_ENDPOINTS": member.client_url}
     assert "cannot write a snapshot to a terminal" in run_on_terminal(args, variables)[1]
 
 

@@ -14,7 +14,8 @@ pytestmark = [
 
 
 def test_only_a_root_user_of_v2_is_accepted(tmp_path):
-    path, audit = tmp_path / "backup.db", tmp_path / "audit.log"
+    path = tmp_path / "backup.db"
+    audit = tmp_path / "audit.log"
     with Member(Kind.ETCDPY, tmp_path, *FAST_HASHES, f"--audit-log={audit}") as member:
         member.start()
         for args in ("user add root:two", "user add bob:bob", "auth enable"):

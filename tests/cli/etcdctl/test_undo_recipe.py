@@ -62,7 +62,8 @@ def test_two_commands_bring_a_v2_directory_back(member: Member, operator: Operat
 def test_the_author_and_the_old_value_of_a_v2_key_are_found(
     member: Member, operator: Operator
 ) -> None:
-    key, v2 = "/v2/keys/app/db/port", "ETCDCTL_API=2 etcdctl"
+    key = "/v2/keys/app/db/port"
+    v2 = "ETCDCTL_API=2 etcdctl"
     operator.run(f"{v2} user add root:secret && {v2} user add alice:secret")
     operator.run(f"{v2} user grant alice --roles root && {v2} auth enable")
     for value in ("5431", "5432"):

@@ -142,7 +142,8 @@ def test_the_new_member_may_not_write_into_the_source(old, new, flag, name):
 
 
 def test_the_new_member_may_not_write_beside_a_database_that_is_given_as_a_file(old, new):
-    before, folder = fingerprint(old), old / "member/snap"
+    before = fingerprint(old)
+    folder = old / "member/snap"
     flags = ("--skip-hash-check", "--data-dir", str(folder))
     assert "overlaps the source" in rejected(folder / "db", new, *flags)
     assert fingerprint(old) == before
@@ -251,7 +252,8 @@ def test_a_damaged_page_is_named_and_the_import_can_be_repeated(old, new):
 
 @pytest.mark.soak
 def test_a_mutated_database_never_causes_a_traceback(old, new):
-    path, rng = old / "member/snap/db", random.Random(1)
+    path = old / "member/snap/db"
+    rng = random.Random(1)
     whole = path.read_bytes()
     used = [offset for offset, byte in enumerate(whole) if byte and offset >= 8192]
     for _ in range(400):
@@ -312,7 +314,8 @@ def test_members_that_import_different_positions_form_different_clusters(old, tm
         with imported(old, tmp_path / name, *flags) as (_, tree):
             return {member.id for member in list_members(tree)}
 
-    first, alone = member_ids("a", THREE), member_ids("alone")
+    first = member_ids("a", THREE)
+    alone = member_ids("alone")
     second = ("--name=b", "--initial-advertise-peer-urls=http://localhost:2")
     assert member_ids("b", THREE, *second) == first
     save_directory(old, [put(b"a"), put(b"b"), put(b"c"), put(b"d")])
@@ -334,7 +337,8 @@ def test_an_interrupted_import_never_starts_with_part_of_the_data(old, stride):
         return simulated(0, page_bytes=4096)
 
     before = fingerprint(old)
-    expected, repeated = run(new_disk()), 0
+    expected = run(new_disk())
+    repeated = 0
     for fault, files in interrupted(new_disk, run, stride):
         with suppress(ConfigError):  # it had finished
             run(files)

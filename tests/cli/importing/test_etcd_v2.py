@@ -178,7 +178,8 @@ def mutate(data: bytes, rng: random.Random) -> bytes:
 
 
 def test_damage_raises_only_value_errors(source: Source) -> None:
-    rng, data = random.Random(2), source.snapshots[min(source.snapshots)]
+    rng = random.Random(2)
+    data = source.snapshots[min(source.snapshots)]
     places = []
     for _ in range(60):
         try:

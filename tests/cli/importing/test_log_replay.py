@@ -150,7 +150,8 @@ def test_an_entry_that_cannot_be_interpreted_is_named(tmp_path, entry, text):
 
 
 def test_mutated_requests_raise_only_value_errors():
-    rng, failures = random.Random(1), 0
+    rng = random.Random(1)
+    failures = 0
     samples = [*AUTH[1:], *OLD_REVOKE[:2], NO_SPACE, request(6, NESTED_PUT), request(11, {1: {}})]
     for _ in range(3000):
         data = bytearray(rng.choice(samples))

@@ -21,7 +21,8 @@ from tests.cli.importing.etcd_files import (
 from tests.cli.importing.running import imported, rejected
 from tests.cli.verify.checking import verify
 
-SNAPSHOT, LAST = 450, 460
+SNAPSHOT = 450
+LAST = 460
 
 
 def save_long_directory(path: Path, applied: int = SNAPSHOT) -> tuple[Wal, list[Path]]:
@@ -53,7 +54,8 @@ def damage(wal: Wal, paths: list[Path], index: int, distance: int = 24) -> Path:
 @pytest.mark.parametrize("applied", [SNAPSHOT, 455, 350])
 def test_the_records_before_the_snapshot_are_not_decoded(tmp_path, monkeypatch, applied):
     save_long_directory(tmp_path / "old", applied)
-    decode, decoded = SegmentReader._decode, []
+    decode = SegmentReader._decode
+    decoded = []
     monkeypatch.setattr(SegmentReader, "_decode", lambda *all_: decoded.append(1) or decode(*all_))
     with imported(tmp_path / "old", tmp_path / "new") as (store, tree):
         assert len(store.live) == (LAST - applied + 1) // 2
@@ -92,10 +94,14 @@ def test_more_of_the_log_is_read_if_the_newest_snap_file_is_damaged(tmp_path, lo
 @pytest.mark.parametrize("seed", range(30))
 def test_a_part_of_the_log_equals_the_end_of_the_whole(tmp_path, seed):
     """Later leaders overwrite entries on both sides of the place where the reading begins."""
-    rng, wal, index, term = random.Random(seed), Wal(), 0, 1
+    rng = random.Random(seed)
+    wal = Wal()
+    index = 0
+    term = 1
     for _ in range(60):
         if rng.random() < 0.2:
-            index, term = max(0, index - rng.randrange(8)), term + 1
+            index = max(0, index - rng.randrange(8))
+            term = term + 1
         if rng.random() < 0.1:
             wal.cut()
         index += 1
@@ -118,8 +124,10 @@ def test_an_entry_that_changes_after_it_was_checked_is_rejected(tmp_path):
 
 
 def test_the_fast_decoder_of_v2_requests_agrees_with_the_general_one():
-    rng, matched = random.Random(1), 0
-    numbers, texts = [0, 1, 300, 2**62, 2**64 - 1], [b"", b"a", b'"(\0', b"x" * 127, b"x" * 200]
+    rng = random.Random(1)
+    matched = 0
+    numbers = [0, 1, 300, 2**62, 2**64 - 1]
+    texts = [b"", b"a", b'"(\0', b"x" * 127, b"x" * 200]
     for _ in range(2000):
         fields = {number: rng.randrange(2) for number in range(1, 18)}
         fields |= {number: rng.choice(numbers) for number in (1, 7, 9, 15)}

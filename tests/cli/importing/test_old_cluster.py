@@ -14,7 +14,8 @@ from tests.cli.importing.etcd_files import MEMBER_ID, Wal, message, put, save_da
 from tests.cli.importing.running import rejected, run_import
 
 OTHER_ID = 0x1234
-ADD, REMOVE = 0, 1
+ADD = 0
+REMOVE = 1
 
 
 def term_of(path):

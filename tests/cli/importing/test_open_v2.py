@@ -61,7 +61,8 @@ def test_each_choice_is_accepted(tmp_path, flag):
 
 
 def test_the_choice_can_be_in_the_configuration_file(tmp_path):
-    old, file = save_protected(tmp_path, [v2_put(b"/1/a")]), tmp_path / "etcd.yaml"
+    old = save_protected(tmp_path, [v2_put(b"/1/a")])
+    file = tmp_path / "etcd.yaml"
     file.write_text(f"data-dir: {tmp_path / 'new'}\n")
     assert QUESTION in rejected(old, tmp_path / "new", f"--config-file={file}")
     file.write_text(f"data-dir: {tmp_path / 'new'}\nenable-v2: true\n")

@@ -111,7 +111,8 @@ def test_a_killed_etcd_is_imported_completely(
 @soak
 def test_every_acknowledged_write_survives_a_kill_under_load(release, tmp_path, new):
     """The log has several segments, and is in a directory of its own."""
-    acknowledged, wal = {}, tmp_path / "wal"
+    acknowledged = {}
+    wal = tmp_path / "wal"
 
     def write(client: Client, writer: int) -> None:
         with suppress(grpc.RpcError):
@@ -169,7 +170,8 @@ def test_a_snapshot_is_imported_as_a_file_or_after_etcd_restored_it(release, tmp
 @pytest.mark.parametrize("has_own_v2_key", [False, True])
 @pytest.mark.needs("etcdutl")
 def test_our_snapshot_keeps_its_v2_data_unless_etcd_has_its_own(tmp_path, new, has_own_v2_key):
-    backup, etcdutl = tmp_path / "backup.db", find_original("etcdutl")
+    backup = tmp_path / "backup.db"
+    etcdutl = find_original("etcdutl")
     with Member(Kind.ETCDPY, tmp_path / "first") as first:
         first.start().request("PUT", "/v2/keys/ours", {"value": "1"})
         first.wait_for_log("raised the level of the cluster")
@@ -195,7 +197,8 @@ def test_our_snapshot_keeps_its_v2_data_unless_etcd_has_its_own(tmp_path, new, h
 @soak
 def test_a_member_that_caught_up_from_a_snapshot_becomes_a_new_cluster(release, tmp_path, new):
     with Cluster(Kind.ETCD, tmp_path / "old", 3, "--snapshot-count=1000", "--bcrypt-cost=4") as old:
-        leader, late = old.start().leader(), old.followers()[0]
+        leader = old.start().leader()
+        late = old.followers()[0]
         late.kill()
         shutil.copytree(late.data_dir, tmp_path / "behind")
         with closing(Client(leader)) as client:

@@ -27,7 +27,10 @@ def synced(count: int, value: bytes = VALUE) -> Wal:
 
 @pytest.mark.parametrize("seed", range(30))
 def test_the_log_equals_a_list_whose_tail_later_leaders_overwrite(tmp_path, seed):
-    rng, wal, expected, term = random.Random(seed), Wal(), [], 1
+    rng = random.Random(seed)
+    wal = Wal()
+    expected = []
+    term = 1
     for _ in range(60):
         if rng.random() < 0.2:
             term += 1
@@ -111,7 +114,8 @@ def test_no_flipped_bit_changes_or_drops_an_entry_without_an_error(tmp_path):
     wal.entry(3, 1, b"abc")
     wal.commit(3)
     paths = wal.save(tmp_path)
-    expected, rng = list(EtcdLog(tmp_path).entries_after(0)), random.Random(1)
+    expected = list(EtcdLog(tmp_path).entries_after(0))
+    rng = random.Random(1)
     for path, segment in zip(paths, wal.segments, strict=True):
         whole = path.read_bytes()
         for offset in range(len(segment)):

@@ -67,7 +67,8 @@ def main():
     assert not service.SETTINGS.exists()
     *preparations, words = map(json.loads, sys.argv[1:])
     time.sleep = os.fsync = lambda _: None
-    attempt, expected = Attempt(), None
+    attempt = Attempt()
+    expected = None
     changes = ("os.rename", "os.remove", "os.rmdir")
     sys.addaudithook(lambda event, _: event in changes and attempt.count())
     for step in itertools.count(-1):

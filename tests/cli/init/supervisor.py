@@ -13,7 +13,8 @@ from etcdpy.cli.init import variables
 
 class Service:
     def __init__(self, root):
-        self.root, self.process = root, None
+        self.root = root
+        self.process = None
         self.state = {}
         self.socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
         self.socket.bind(f"\0{root.name}")

@@ -45,7 +45,8 @@ def handshake(ca, server, host, client=None):
         context.load_verify_locations(ca)
         context.verify_mode = ssl.CERT_REQUIRED
         context.verify_flags |= ssl.VERIFY_X509_STRICT
-    there, back = ssl.MemoryBIO(), ssl.MemoryBIO()
+    there = ssl.MemoryBIO()
+    back = ssl.MemoryBIO()
     ends = [
         dialling.wrap_bio(back, there, server_hostname=host),
         serving.wrap_bio(there, back, server_side=True),
@@ -254,7 +255,8 @@ def test_the_ca_is_replaced_as_the_runbook_says(folder):
 
 
 def test_a_run_that_is_interrupted_at_any_file_is_completed_by_the_next(folder, monkeypatch):
-    words, replace = ("db", "--client-cert-auth"), Path.replace
+    words = ("db", "--client-cert-auth")
+    replace = Path.replace
     init("whole", *words)
     for step in itertools.count():
         left = iter(range(step))
@@ -385,7 +387,8 @@ def test_the_printed_loop_has_all_machines_and_stops_at_a_failure(prefix, host):
 def test_the_folder_of_a_removed_machine_is_set_aside_each_time(folder):
     for number in (1, 2):
         init(folder, *MACHINES)
-        before, kept = files_in(FIRST), folder / f".previous/{MACHINES[0]}.{number}"
+        before = files_in(FIRST)
+        kept = folder / f".previous/{MACHINES[0]}.{number}"
         assert f"Moved {FIRST} to {kept}" in init(folder, "--remove", MACHINES[0])
         assert (FIRST.exists(), files_in(kept)) == (False, before)
     kept.rename(FIRST)  # as 0.7.0 or an interrupted run leaves it

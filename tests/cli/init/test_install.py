@@ -169,7 +169,8 @@ def test_a_password_that_the_member_rejects_does_not_replace_the_one_that_works(
     Path("prod/cluster.env").write_text(f"ETCD_LISTEN_CLIENT_URLS={url}\n")
     init("prod")
     machine.install("prod/db1")
-    before, own = machine.files, Path("prod/db1")
+    before = machine.files
+    own = Path("prod/db1")
     with etcdpy.Server(
         listen_client_urls=url,
         advertise_client_urls=url,
@@ -306,7 +307,8 @@ def test_uninstall_leaves_no_secret_and_deletes_data_only_when_asked(machine, is
     data = machine.root / "var/lib/etcdpy/data"
     data.mkdir(parents=True)
     (machine.root / "etc/etcdpy/mine.pem").touch()
-    before, original = machine.files, files_in(Path("prod"))
+    before = machine.files
+    original = files_in(Path("prod"))
     assert "still running" in machine.uninstall("--delete-data", code=1)
     assert machine.files == before
     machine.set_service("inactive", "success")

@@ -19,7 +19,8 @@ from tests.harness.process import tied_to_parent, wait_until
 from tests.harness.releases import PREVIOUS, WITHOUT_RESTART, unpack_release
 
 CRASH = "ETCD_KEY_FILE=/etc/etcdpy/ca.pem"
-SERVES, IDLE = "Restarted: the member serves.", "Nothing to do: the member serves."
+SERVES = "Restarted: the member serves."
+IDLE = "Nothing to do: the member serves."
 #: It maps itself into memory, as a build maps its libraries. A run that must fail need not wait.
 _PROGRAM = """#!{python}
 import mmap, os, sys
@@ -286,7 +287,8 @@ def test_a_member_whose_unit_names_its_data_directory_can_be_upgraded(hosts):
 def test_no_file_can_move_the_data_directory_unnoticed_and_the_refusal_changes_nothing(hosts):
     (host,) = start(hosts[0])
     host.etcdctl("put key kept")
-    own, unit = "/var/lib/etcdpy/own", f"prod/{host.name}/etcdpy.service"
+    own = "/var/lib/etcdpy/own"
+    unit = f"prod/{host.name}/etcdpy.service"
     drop_in = "/etc/systemd/system/etcdpy.service.d/data.conf"
     host.shell(f"mkdir $(dirname {drop_in}); echo ETCD_DATA_DIR={own} >/etc/other.env")
     host.shell(f"cp {unit} kept.service; cp /etc/etcdpy.env kept.env")

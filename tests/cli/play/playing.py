@@ -36,7 +36,9 @@ class Play:
     """A running command. `directory` is its TMPDIR."""
 
     def __init__(self, process: subprocess.Popen[str], directory: Path) -> None:
-        self.process, self.directory, self.output = process, directory, ""
+        self.process = process
+        self.directory = directory
+        self.output = ""
         assert process.stdout is not None
         while "Ctrl-C" not in self.output:
             line = process.stdout.readline()

@@ -253,7 +253,8 @@ def test_a_paused_or_killed_member_keeps_its_last_view(play: Play) -> None:
 @pytest.mark.soak
 def test_concurrent_actions_are_serialized_and_lose_no_acknowledged_write(play: Play) -> None:
     def misuse(seed: int) -> list[str]:
-        random, acknowledged = Random(seed), []
+        random = Random(seed)
+        acknowledged = []
         for step in range(25):
             action = random.choice(["kill", "restart", "restart", "pause", "resume", "isolate"])
             for path in (action, "heal") if step % 2 else (action,):

@@ -49,7 +49,9 @@ def test_a_minority_is_reported_without_an_election() -> None:
 
 
 def test_each_step_of_a_repair_is_reported_once_even_if_both_fall_between_two_views() -> None:
-    lost, learner, voter = View(is_voter=False), View(0xAB, is_voter=False), View(0xAB)
+    lost = View(is_voter=False)
+    learner = View(0xAB, is_voter=False)
+    voter = View(0xAB)
     steps = [
         "m1 rejoined as a learner, with the new ID ab",
         "m1 has its data back, and was promoted to a voter",

@@ -53,7 +53,8 @@ def stopped(request, tmp_path_factory):
 
 
 def test_a_recovery_that_is_killed_at_any_step_can_be_repeated(stopped, tmp_path):
-    path, revisions = tmp_path / "data", set()
+    path = tmp_path / "data"
+    revisions = set()
     for change_count in count():
         shutil.rmtree(path, ignore_errors=True)
         shutil.copytree(stopped.data_dir, path)

@@ -59,7 +59,8 @@ def hash_of(member: Member) -> int:
 
 def test_the_listing_shows_ranges_gaps_size_and_encryption(tmp_path: Path) -> None:
     (tmp_path / "key").write_text("k" * 32)
-    key, url = read_key_file(str(tmp_path / "key")), tmp_path / "backup"
+    key = read_key_file(str(tmp_path / "key"))
+    url = tmp_path / "backup"
     revisions = usual_source(url).revisions
     paths_in(url, "log")[2].unlink()
     add_timeline(url, START_MS + DAY_MS, 3, key)
@@ -183,7 +184,8 @@ def test_members_restored_to_different_moments_reject_each_other(tmp_path: Path)
 
 def test_a_member_is_restored_to_a_point_in_time_from_its_own_backup(tmp_path: Path) -> None:
     (tmp_path / "key").write_text("k" * 32)
-    url, root = tmp_path / "backup", ("--user", "root:secret")
+    url = tmp_path / "backup"
+    root = ("--user", "root:secret")
     flags = "--backup-url", str(url), "--backup-key-file", str(tmp_path / "key")
 
     def wait_for_shipping(revision: int) -> None:

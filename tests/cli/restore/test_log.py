@@ -98,7 +98,8 @@ def test_v3_changes_are_listed_and_a_large_deletion_is_one_row(tmp_path, log):
 
 
 def test_v2_changes_include_expiry_and_the_removal_of_a_parent(tmp_path, log):
-    cluster, due_ns = started(tmp_path), 2 * 10**18
+    cluster = started(tmp_path)
+    due_ns = 2 * 10**18
     apply_v2(cluster, CommandKind.SET, b"/top/app/a/b", value=b"1")
     apply_v2(cluster, CommandKind.SET, b"/top/apple", value=b"1")
     for number in range(11):
@@ -134,7 +135,8 @@ def test_gaps_other_timelines_and_damage_are_reported(tmp_path, log):
 
 def test_a_signal_leaves_no_copy_of_the_backup_behind(tmp_path, tmp_path_factory, log, monkeypatch):
     backups.usual_source(tmp_path)
-    scratch, left = tmp_path_factory.mktemp("scratch"), []
+    scratch = tmp_path_factory.mktemp("scratch")
+    left = []
     monkeypatch.setattr(tempfile, "tempdir", str(scratch))
     monkeypatch.setattr(log_command, "say", lambda _: signal.raise_signal(signal.SIGTERM))
     previous = signal.signal(signal.SIGTERM, lambda *_: left.append(list(scratch.iterdir())))
@@ -148,7 +150,8 @@ def test_a_signal_leaves_no_copy_of_the_backup_behind(tmp_path, tmp_path_factory
 
 @pytest.mark.soak
 def test_the_printed_command_undoes_a_deletion_in_each_api(tmp_path):
-    url, key = tmp_path / "backup", key_flag(tmp_path)
+    url = tmp_path / "backup"
+    key = key_flag(tmp_path)
     with Member(Kind.ETCDPY, tmp_path, f"--backup-url={url}", key) as member:
         member.start()
         etcdctl(member, "put", "/app/a", "three")
@@ -194,7 +197,8 @@ def suggested(errors):
 def test_a_run_is_one_row_and_only_its_keys_are_suggested(tmp_path, log):
     cluster = started(tmp_path)
     keys = [b"/registry/configmaps/shop/%02d" % number for number in range(12)]
-    during, later = b"/registry/rolebindings/other/a", b"/registry/rolebindings/shop/b"
+    during = b"/registry/rolebindings/other/a"
+    later = b"/registry/rolebindings/shop/b"
     for key in (*keys, during, later):
         cluster.put(key, b"v")
     for key in (*keys[:6], during, *keys[6:]):
@@ -230,7 +234,9 @@ def test_a_busy_directory_does_not_push_a_small_accident_out_of_the_list(tmp_pat
 
 
 def test_v2_values_take_no_room_in_the_temporary_directory(tmp_path, log, monkeypatch):
-    cluster, sizes, save = started(tmp_path), [], Spool.save
+    cluster = started(tmp_path)
+    sizes = []
+    save = Spool.save
     for value in (b"a", b"b"):
         apply_v2(cluster, CommandKind.SET, b"/app/key", value=value * 100_000)
     cluster.ship()
@@ -240,7 +246,8 @@ def test_v2_values_take_no_room_in_the_temporary_directory(tmp_path, log, monkey
 
 
 def test_a_run_of_v2_deletions_is_one_row(tmp_path, log):
-    cluster, paths = started(tmp_path), [b"/app/%02d" % number for number in range(12)]
+    cluster = started(tmp_path)
+    paths = [b"/app/%02d" % number for number in range(12)]
     for path in paths:
         apply_v2(cluster, CommandKind.SET, path, value=b"v")
     for path in paths[1:]:
@@ -252,8 +259,10 @@ def test_a_run_of_v2_deletions_is_one_row(tmp_path, log):
 
 
 def test_the_deletion_of_a_namespace_begins_where_it_is_marked(tmp_path, log):
-    cluster, namespace = started(tmp_path), b"/registry/namespaces/shop"
-    pod, binding = b"/registry/pods/shop/a", b"/registry/rolebindings/shop/b"
+    cluster = started(tmp_path)
+    namespace = b"/registry/namespaces/shop"
+    pod = b"/registry/pods/shop/a"
+    binding = b"/registry/rolebindings/shop/b"
     for key in (namespace, pod, binding):
         cluster.put(key, ACTIVE)
     delete(cluster, binding)
@@ -277,7 +286,9 @@ def test_the_deletion_of_a_namespace_begins_where_it_is_marked(tmp_path, log):
 
 
 def test_a_revoked_lease_is_undone_and_each_segment_is_fetched_once(tmp_path, log, monkeypatch):
-    cluster, fetched, get = started(tmp_path), [], DirectoryTarget.get
+    cluster = started(tmp_path)
+    fetched = []
+    get = DirectoryTarget.get
     cluster.apply_v3(v3.LEASE_GRANT, rpc.LeaseGrantRequest(ID=10, TTL=5))
     cluster.apply_v3(v3.PUT, rpc.PutRequest(key=b"/app/a", value=b"v", lease=10))
     cluster.ship()

@@ -23,7 +23,8 @@ COMMANDS = {
     "restore": continuous_command.COMMAND,
     "verify": verify_command.COMMAND,
 }
-BEGIN, END = "2026-03-01T00:00:01Z", "2026-03-01T00:00:02Z"
+BEGIN = "2026-03-01T00:00:01Z"
+END = "2026-03-01T00:00:02Z"
 
 
 class Terminal(io.StringIO):
@@ -50,7 +51,8 @@ def lines_of(text: str, stream: type[io.StringIO] = io.StringIO) -> list[str]:
 
 
 def test_the_check_of_a_backup_begins_with_v2() -> None:
-    shown, piped = lines_of("verify backup", Terminal), lines_of("verify backup")
+    shown = lines_of("verify backup", Terminal)
+    piped = lines_of("verify backup")
     assert shown[:2] == ["v2 nodes: 2", f"{FIRST}: {BEGIN} to {END}: replayed"]
     span = f"revision 1 at {BEGIN} to revision 1 at {END}"
     assert piped == [f"{FIRST}: {span}: replayed", *shown[2:]]
@@ -58,14 +60,16 @@ def test_the_check_of_a_backup_begins_with_v2() -> None:
 
 def test_the_totals_begin_with_v2_although_a_restore_has_raised_the_revision() -> None:
     lines_of("restore backup")
-    shown, piped = lines_of("verify new", Terminal), lines_of("verify new")
+    shown = lines_of("verify new", Terminal)
+    piped = lines_of("verify new")
     assert shown[-2:] == ["v2 nodes: 2", "result: intact"]
     names = ["revision", "compacted revision", "keys", "leases", "v2 nodes", "hash", "result"]
     assert [line.partition(":")[0] for line in piped[len(shown) - 2 :]] == names
 
 
 def test_only_a_script_gets_the_revisions_in_the_listing() -> None:
-    shown, piped = lines_of("backup list backup", Terminal), lines_of("backup list backup")
+    shown = lines_of("backup list backup", Terminal)
+    piped = lines_of("backup list backup")
     assert shown[0].split() == ["TIMELINE", "STATE", "FROM", "TO", "SIZE", "ENCRYPTION"]
     assert piped[1].split() == [FIRST, "restorable", BEGIN, END, "1-1", *shown[1].split()[4:]]
     (document,) = lines_of("backup list backup -w json", Terminal)

@@ -129,7 +129,8 @@ def app(member, api, capsys):
 
 @both_apis
 def test_sign_ups_after_a_loop_do_not_hide_a_directory(app):
-    settings, users = numbered("config/", 5), numbered("users/", 40)
+    settings = numbered("config/", 5)
+    users = numbered("users/", 40)
     app.put(f"{settings} {users}")
     app.delete(f"{settings} {users}")
     app.put("users/x users/y users/z")
@@ -333,7 +334,8 @@ def test_the_list_says_what_it_leaves_out(app):
 
 @pytest.mark.parametrize("api", [3])
 def test_the_count_omits_keys_that_the_command_skips(app):
-    ended, alive = app.lease(), app.lease()
+    ended = app.lease()
+    alive = app.lease()
     app.put("dir/a dir/written dir/finished")
     app.put("dir/ended", "old", f"--lease={ended}")
     app.put("dir/alive", "old", f"--lease={alive}")

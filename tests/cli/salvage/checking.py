@@ -60,9 +60,11 @@ class Contents(NamedTuple):
         """Read a snapshot file as a restore does."""
         check_digest(path)
         with BoltFile(path) as file:
-            store, tree = SnapshotFileReader(file, 1).read().store, read_v2(file).tree
+            store = SnapshotFileReader(file, 1).read().store
+            tree = read_v2(file).tree
         found = [decode_kv(store.engine.load(one)) for part in store.live.parts() for one in part]
-        v2, pending = {}, [("", tree.find_node(b"/1"))]
+        v2 = {}
+        pending = [("", tree.find_node(b"/1"))]
         for key, node in pending:
             if node.children is None:
                 v2[key] = node.value.decode()
@@ -142,7 +144,8 @@ def salvage(directory: Path, path: Path, *flags: object) -> Outcome:
 def salvage_in_a_process(member: Member, *flags: str) -> Outcome:
     """Salvage a stopped member's directory into a file whose path needs quoting."""
     work = Path(tempfile.mkdtemp(prefix="salvage ", dir=member.directory))
-    path, before = work / "it's $saved.db", state_of(member.data_dir)
+    path = work / "it's $saved.db"
+    before = state_of(member.data_dir)
     code, lines = run_to_end(Kind.ETCDPY, work, "salvage", str(member.data_dir), str(path), *flags)
     assert state_of(member.data_dir) == before
     assert code in (0, 1), "\n".join(lines)
@@ -154,7 +157,8 @@ def restore(outcome: Outcome) -> Member:
     options = dict(
         word.split("=", 1) for word in shlex.split(outcome.restore_command) if "=" in word
     )
-    name, data_dir = options.get("--name", "default"), Path(options["--data-dir"])
+    name = options.get("--name", "default")
+    data_dir = Path(options["--data-dir"])
     member = Member(Kind.ETCDPY, outcome.path.parent, name=name, data_dir=data_dir)
     result = subprocess.run(
         ["/bin/sh", "-c", outcome.restore_command],

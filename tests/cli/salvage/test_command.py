@@ -57,7 +57,8 @@ def test_anything_but_a_complete_data_directory_is_rejected(
 
 
 def test_a_separate_wal_directory(original: Original, directory: Path, tmp_path: Path) -> None:
-    wal_dir, path = (directory / "member/log").rename(tmp_path / "wal"), tmp_path / "file"
+    wal_dir = (directory / "member/log").rename(tmp_path / "wal")
+    path = tmp_path / "file"
     unpack("format5-one", tmp_path / "other")
     check_rejected(directory, path, "another data", "--wal-dir", tmp_path / "other/m1/member/log")
     check_rejected(directory, path, "is not a directory", "--wal-dir", tmp_path / "typo")

@@ -27,7 +27,8 @@ def sweep(original: Original, tmp_path: Path, seeds: range, capsys: Capture) -> 
     for seed in seeds:
         capsys.readouterr()  # a failure shows only its own damage
         print(f"seed {seed}")
-        source, directory = random.Random(seed), original.copy(tmp_path)
+        source = random.Random(seed)
+        directory = original.copy(tmp_path)
         split_log(directory, keeps_all=source.randrange(3) == 0)
         for _ in range(source.choice((1, 1, 2, 4))):
             paths = sorted(directory.rglob(source.choice(KINDS)))

@@ -148,10 +148,13 @@ def split_log(directory: Path, *, keeps_all: bool) -> None:
     Unless `keeps_all`, remove those that the two newest snapshots cover, as a member does.
     """
     (path,) = directory.rglob("*.segment")
-    data, files, log = path.read_bytes(), UnsyncedFiles(), str(path.parent)
+    data = path.read_bytes()
+    files = UnsyncedFiles()
+    log = str(path.parent)
     header, link = record.decode_segment_header(data, str(path))
     end = LogEnd(header.last_index, header.last_term, header.hard_state)
-    found, link = list(frames(data, header.salt, link.end)), header.previous
+    found = list(frames(data, header.salt, link.end))
+    link = header.previous
     path.unlink()
     while found:
         header = header._replace(

@@ -18,7 +18,9 @@ class Heap:
     """Records the threads that trim it. Each call takes the next of `costs_s`, then no time."""
 
     def __init__(self, *costs_s):
-        self.costs_s, self.now_s, self.threads = list(costs_s), 0.0, []
+        self.costs_s = list(costs_s)
+        self.now_s = 0.0
+        self.threads = []
         self.trimmer = HeapTrimmer(self.trim, lambda: self.now_s)
 
     def trim(self):
@@ -67,7 +69,8 @@ def test_nothing_runs_without_malloc_trim(monkeypatch):
     monkeypatch.setattr(ctypes, "CDLL", lambda _name: object())
 
     async def test():
-        trimmer, tasks = HeapTrimmer(find_malloc_trim()), asyncio.all_tasks()
+        trimmer = HeapTrimmer(find_malloc_trim())
+        tasks = asyncio.all_tasks()
         trimmer.note_freed(STEP_BYTES)
         assert asyncio.all_tasks() == tasks
         await trimmer.stop()

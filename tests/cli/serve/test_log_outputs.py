@@ -46,7 +46,8 @@ def journal(tmp_path: Path) -> Iterator[Callable[[], dict[str, str]]]:
                     name, _, value = name.partition(b"=")
                 else:
                     size = int.from_bytes(rest[:8], "little")
-                    value, rest = rest[8 : 8 + size], rest[9 + size :]
+                    value = rest[8 : 8 + size]
+                    rest = rest[9 + size :]
                 fields[name.decode()] = value.decode()
                 data = rest
             return fields
@@ -74,7 +75,8 @@ def test_plain_lines_go_to_stdout_except_those_of_raft(
 
 
 def test_json_lines_go_to_every_output(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    first, second = tmp_path / "a.log", tmp_path / "b.log"
+    first = tmp_path / "a.log"
+    second = tmp_path / "b.log"
     second.write_text("before\n")
     log_outputs.setup("zap", "info", ["stdout", "stderr", str(first), f"file://{second}"])
     raft_log.info("y")
@@ -338,7 +340,8 @@ def test_rotated_files_are_limited_in_number_and_compressed(tmp_path: Path) -> N
 
 def test_old_rotated_files_are_removed(tmp_path: Path) -> None:
     path = tmp_path / "etcd.log"
-    old, other = tmp_path / "etcd-2020-01-01T00-00-00.000.log", tmp_path / "etcd-notes.log"
+    old = tmp_path / "etcd-2020-01-01T00-00-00.000.log"
+    other = tmp_path / "etcd-notes.log"
     for file in (old, other):
         file.touch()
         os.utime(file, (0, 0))

@@ -25,10 +25,17 @@ class Process:
     """A keeper with a clock, a size and a member that the test controls."""
 
     def __init__(self, monkeypatch):
-        self.now_s, self.resident, self.data = 0.0, 100 * MIB, 0
-        self.is_ready, self.garbage_count, self.has_frozen = True, 0, True
-        self.trims, self.unfrozen_count, self.full_count = [], 0, 0
-        self.young_count, self.is_enabled = 0, True
+        self.now_s = 0.0
+        self.resident = 100 * MIB
+        self.data = 0
+        self.is_ready = True
+        self.garbage_count = 0
+        self.has_frozen = True
+        self.trims = []
+        self.unfrozen_count = 0
+        self.full_count = 0
+        self.young_count = 0
+        self.is_enabled = True
         collector = SimpleNamespace(
             may_collect=lambda: self.is_enabled,
             count_collections=lambda: self.young_count,
@@ -116,7 +123,8 @@ def test_a_short_peak_is_not_collected(process):
 
 
 def test_a_size_is_not_usual_while_garbage_keeps_being_frozen(process):
-    process.resident, process.garbage_count = 200 * MIB, memory_keeper.GARBAGE_COUNT_MIN
+    process.resident = 200 * MIB
+    process.garbage_count = memory_keeper.GARBAGE_COUNT_MIN
     process.pass_time(GROWTH_S + 1 + 2 * REPEAT_S)
     assert process.full_count == 3
     process.has_frozen = False
@@ -127,7 +135,8 @@ def test_a_size_is_not_usual_while_garbage_keeps_being_frozen(process):
 
 
 def test_a_full_collection_waits_until_the_member_is_ready(process):
-    process.resident, process.is_ready = 200 * MIB, False
+    process.resident = 200 * MIB
+    process.is_ready = False
     process.pass_time(3 * GROWTH_S)
     assert not process.full_count
     process.is_ready = True
@@ -137,7 +146,8 @@ def test_a_full_collection_waits_until_the_member_is_ready(process):
 
 def test_the_heap_is_trimmed_when_the_data_shrinks(process):
     for data in (150 * MIB, 140 * MIB, 150 * MIB, 150 * MIB - STEP_BYTES, 100 * MIB, 0):
-        process.data, process.resident = data, 100 * MIB + data
+        process.data = data
+        process.resident = 100 * MIB + data
         process.pass_time(1)
     assert process.trims == [STEP_BYTES, 150 * MIB - STEP_BYTES]
 

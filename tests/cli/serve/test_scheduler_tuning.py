@@ -78,7 +78,8 @@ def test_the_process_requests_a_short_time_slice_and_keeps_its_nice_value(first:
 @pytest.mark.skipif(platform.machine() not in SET_ATTRIBUTES, reason="unknown call numbers")
 @pytest.mark.parametrize("unit", ["current", "0.7.0", "stricter drop-in"])
 def test_the_process_survives_each_unit_and_gets_the_slice_under_ours(unit: str) -> None:
-    allowed, call = service_calls(platform.machine()), str(SET_ATTRIBUTES[platform.machine()])
+    allowed = service_calls(platform.machine())
+    call = str(SET_ATTRIBUTES[platform.machine()])
     with_variables = ["env", *systemd.setting("Environment").split()]
     launcher = {
         "current": filtered("only", allowed, with_variables),

@@ -23,7 +23,8 @@ pytestmark = [
 
 LIMIT_S = 0.2
 ALIVE = b"WATCHDOG=1"
-HANG, STALL = signal.SIGWINCH, signal.SIGURG
+HANG = signal.SIGWINCH
+STALL = signal.SIGURG
 
 #: Each of two signals blocks the main thread until the test opens the FIFO `gate`.
 PROGRAM = """
@@ -60,7 +61,9 @@ class Service:
     """A process, and the socket on which it notifies systemd."""
 
     def __init__(self, process: subprocess.Popen[bytes], systemd: socket.socket, gate: Path):
-        self.process, self._systemd, self._gate = process, systemd, gate
+        self.process = process
+        self._systemd = systemd
+        self._gate = gate
 
     def wait_for(self, start: bytes) -> None:
         end_s = time.monotonic() + DEADLINE_S

@@ -39,7 +39,8 @@ def test_both_choose_the_same_v2_store_and_give_the_same_warning(
     tmp_path, *, entry, release, is_omitted, node_count, warning
 ):
     old = restored_by_etcd(tmp_path, entry, release, is_omitted=is_omitted)
-    outcome, result = run_import(old, tmp_path / "new"), verify(old)
+    outcome = run_import(old, tmp_path / "new")
+    result = verify(old)
     assert (outcome.code, result.code, result.err) == (0, 0, "")
     assert f"  v2: {node_count} key" in outcome.out
     assert f"v2 nodes: {node_count}\n" in result.out

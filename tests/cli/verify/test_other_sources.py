@@ -166,7 +166,8 @@ def test_a_failed_sync_of_a_temporary_file_is_not_damage(monkeypatch):
 @pytest.mark.soak
 def test_a_bumped_restore_and_its_snapshot_have_the_members_hash(file, tmp_path):
     member = Member(Kind.ETCDPY, tmp_path)
-    ctl, peer = Etcdctl(member), member.peer_url
+    ctl = Etcdctl(member)
+    peer = member.peer_url
     flags = ["--name=m1", f"--initial-cluster=m1={peer}", f"--initial-advertise-peer-urls={peer}"]
     flags += [f"--data-dir={member.data_dir}", "--bump-revision=1000", "--mark-compacted"]
     ctl("snapshot", "restore", str(file), *flags)
@@ -189,7 +190,8 @@ def test_max_age_uses_the_modification_time_of_a_snapshot_file(saved, file):
 
 
 def test_a_continuous_backup(tmp_path):
-    backup, key = tmp_path / "backup", tmp_path / "key"
+    backup = tmp_path / "backup"
+    key = tmp_path / "key"
     key.write_text(random.Random(0).randbytes(32).hex())
     flag = f"--backup-key-file={key}"
     with Member(Kind.ETCDPY, tmp_path, f"--backup-url={backup}", flag) as member:

@@ -13,7 +13,9 @@ from tests.cli.salvage.workload import Original, flip_in, split_log
 from tests.cli.verify.checking import flip, verify
 from tests.harness.process import Kind, Member
 
-HARMLESS, LOST, STOPPED = "the damage is harmless", "has lost values", "the member cannot start"
+HARMLESS = "the damage is harmless"
+LOST = "has lost values"
+STOPPED = "the member cannot start"
 
 
 @pytest.fixture(scope="module")

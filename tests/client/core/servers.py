@@ -37,7 +37,8 @@ class Scripted(Method):
     @contextmanager
     def hanging(self):
         """Block the server's event loop, like SIGSTOP."""
-        is_blocked, is_released = threading.Event(), threading.Event()
+        is_blocked = threading.Event()
+        is_released = threading.Event()
         self._thread._loop.call_soon_threadsafe(lambda: (is_blocked.set(), is_released.wait()))
         is_blocked.wait()
         try:

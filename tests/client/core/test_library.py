@@ -40,7 +40,9 @@ class Echo(Method):
     """Requires the latest token once `token` is set, and never responds to b"hold"."""
 
     def __init__(self):
-        self.token, self.logins_count, self.held = None, 0, []
+        self.token = None
+        self.logins_count = 0
+        self.held = []
 
     def on_message(self, call, message):
         if call.head.path == LOGIN_PATH.encode():
@@ -79,7 +81,8 @@ def pool_for(address):
 
 
 def test_concurrent_calls_share_each_login(connect, echo):
-    client, messages = connect(echo.address, user=b"root"), [b"%d" % n for n in range(40)]
+    client = connect(echo.address, user=b"root")
+    messages = [b"%d" % n for n in range(40)]
     for logins_count in (1, 2):
         calls = [client.start(PUT, message) for message in messages]
         assert [call.result().message for call in calls] == messages
@@ -99,7 +102,8 @@ def test_close_ends_current_and_later_calls(connect, echo):
 
 def test_close_ends_calls_and_watches_that_wait_for_a_server(connect, refusing):
     client = connect(refusing, user=b"root")
-    call, (polled, _) = client.start(PUT, b"", None), client.watch(DEADLINE_S)
+    call = client.start(PUT, b"", None)
+    (polled, _) = client.watch(DEADLINE_S)
     client.start(GET, b"", 0.02).result()
     client.interrupt()
     assert call.result().status == CLOSED
@@ -223,7 +227,8 @@ def test_a_forked_child_leaves_the_connections_of_its_parent_alone(echo):
 
 
 def test_a_write_avoids_an_idle_connection_that_was_pinged_and_then_closed():
-    settings, ping = frames.settings({}), frames.frame(frames.PING, 0, frames.NO_STREAM, bytes(8))
+    settings = frames.settings({})
+    ping = frames.frame(frames.PING, 0, frames.NO_STREAM, bytes(8))
     with (
         socket.create_server(("127.0.0.1", 0)) as listener,
         ThreadPoolExecutor(1) as thread,

@@ -63,7 +63,8 @@ def test_the_next_dial_waits_briefly_for_a_hanging_endpoint_but_not_a_refusing_o
 
 
 def test_a_refusing_endpoint_is_redialled_with_limited_pauses():
-    schedule, times_s = DialSchedule(["a"], 0.0), []
+    schedule = DialSchedule(["a"], 0.0)
+    times_s = []
     for _ in range(20):
         times_s.append(schedule.due_s)
         assert schedule.take_due(times_s[-1]) == ["a"]
@@ -107,14 +108,17 @@ def test_a_given_token_is_never_replaced():
 def test_a_watch_has_no_gap_or_duplicate_across_members_that_lag(seed):
     rng = random.Random(seed)
     changes = sorted(rng.sample(range(11, 200), 60))
-    watches, seen = watching(0), []
+    watches = watching(0)
+    seen = []
     watches.on_response(response(10, created=True))
     while len(seen) < len(changes):
-        start, revision = start_revision(watches), rng.randrange(1, 220)
+        start = start_revision(watches)
+        revision = rng.randrange(1, 220)
         watches.on_response(response(revision, created=True))
         pending = [one for one in changes if start <= one <= revision]
         while rng.random() < 0.7:  # then the stream is lost
-            batch, pending = pending[:3], pending[3:]
+            batch = pending[:3]
+            pending = pending[3:]
             watches.on_response(response(revision, *batch))  # without events: progress
             seen += batch
     assert seen == changes
@@ -164,7 +168,8 @@ def test_pings_are_sent_only_during_calls_and_need_a_response():
 
 
 def test_pings_slow_down_when_the_server_objects():
-    connection, pings = ClientConnection("a", is_tls=False), KeepaliveParams(10.0, 6.0)
+    connection = ClientConnection("a", is_tls=False)
+    pings = KeepaliveParams(10.0, 6.0)
     assert pings.after(connection) == pings
     connection.receive(frames.goaway(frames.NO_STREAM, frames.ENHANCE_YOUR_CALM, "too_many_pings"))
     assert pings.after(connection) == KeepaliveParams(20.0, 6.0)

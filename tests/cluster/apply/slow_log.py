@@ -36,7 +36,8 @@ class Write:
     """A client's write, which is also the outcome of its proposal."""
 
     def __init__(self, member: "Member", size: int) -> None:
-        self._member, self._size = member, size
+        self._member = member
+        self._size = size
         self.began_s = member.now_s
         self.took_s: float | None = None
         self.error: EtcdError | None = None
@@ -75,7 +76,8 @@ class Member:
         pending_max: int = 100_000,
         bytes_max: int = 50 * MB,
     ):
-        self.rate, self.delay_s = rate, delay_s
+        self.rate = rate
+        self.delay_s = delay_s
         self.now_s = self.last_round_trip_s = 0.0
         self.log: deque[tuple[float, bytes]] = deque()
         self.started: list[Write] = []

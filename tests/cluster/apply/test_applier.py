@@ -238,7 +238,9 @@ class Reader:
 
 
 def test_watchers_get_an_event_before_its_writer_gets_the_response() -> None:
-    fixture, reader, event_counts = Fixture(), Reader(), []
+    fixture = Fixture()
+    reader = Reader()
+    event_counts = []
     reader.watcher = fixture.tree.watch(b"/1", is_recursive=True, is_stream=True, since=0)
     reader.watcher.owner = reader
     result = mock.Mock(done=bool, set_result=lambda _: event_counts.append(len(reader.events)))
@@ -251,7 +253,8 @@ def test_v3_work_follows_every_batch_that_has_more_than_v2_commands() -> None:
     kv_machine.notify_watchers.return_value = None  # compiled code checks it
     fixture = Fixture(others=[kv_machine])
     applier = fixture.applier
-    v2, v3 = fixture.wrap(set_key(b"a")), applier.wrap(kv_machine.number, b"command")
+    v2 = fixture.wrap(set_key(b"a"))
+    v3 = applier.wrap(kv_machine.number, b"command")
     for datas, is_due in (([v2, v2], False), ([v3, v2], True), ([v2], False), ([b""], True)):
         kv_machine.notify_watchers.reset_mock()
         first = applier.applied + 1
@@ -372,7 +375,8 @@ def test_a_peers_entry_is_checked_by_its_kind() -> None:
 def test_a_checked_entry_is_decoded_once_unless_too_many_are_kept(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    fixture, decoded = Fixture(), list[bytes]()
+    fixture = Fixture()
+    decoded = list[bytes]()
     decode = TreeMachine.decode
 
     def counting(machine: TreeMachine, data: bytes) -> Command:
@@ -392,7 +396,9 @@ def test_a_checked_entry_is_decoded_once_unless_too_many_are_kept(
 
 
 def test_checking_an_entry_ahead_does_not_change_its_effect() -> None:
-    random, plain, checking = Random(1), Fixture(), Fixture()
+    random = Random(1)
+    plain = Fixture()
+    checking = Fixture()
     check = checking.applier.entry_checks(print)[EntryKind.NORMAL]
     for _ in range(50):
         entries = [plain.wrap(set_key(b"%d" % random.randrange(9), b"%d" % n)) for n in range(4)]
@@ -406,7 +412,9 @@ def test_checking_an_entry_ahead_does_not_change_its_effect() -> None:
 
 def test_proposals_with_priority_have_twice_the_limit() -> None:
     def test(loop: asyncio.AbstractEventLoop) -> None:
-        fixture, urgent, ordinary = Fixture(pending_max=3), set_key(b"urgent"), set_key(b"a")
+        fixture = Fixture(pending_max=3)
+        urgent = set_key(b"urgent")
+        ordinary = set_key(b"a")
         fixture.applier.has_priority = lambda command: command is urgent
         for command in (ordinary, urgent):
             for _ in range(3):

@@ -103,7 +103,8 @@ def test_a_disconnected_member_delays_the_upgrade_but_not_startup() -> None:
 
 def test_a_founder_with_join_that_has_started_and_is_gone_counts_as_self_healing() -> None:
     async def test(fixture: Fixture) -> None:
-        fixture.is_founded_by_join, fixture.peer_levels = True, [LATEST, LATEST, 0]
+        fixture.is_founded_by_join = True
+        fixture.peer_levels = [LATEST, LATEST, 0]
         start = asyncio.create_task(fixture.level_upgrader.start())
         await asyncio.sleep(2 * POLL_INTERVAL_S)
         await fixture.commit()
@@ -116,7 +117,8 @@ def test_a_founder_with_join_that_has_started_and_is_gone_counts_as_self_healing
 
 def test_a_founder_that_has_announced_a_lower_level_is_not_left_behind() -> None:
     async def test(fixture: Fixture) -> None:
-        fixture.is_founded_by_join, fixture.peer_levels = True, [LATEST, LATEST, LEVEL_V2]
+        fixture.is_founded_by_join = True
+        fixture.peer_levels = [LATEST, LATEST, LEVEL_V2]
         await fixture.level_upgrader.start()
         fixture.peer_levels = [LATEST, LATEST, 0]
         await asyncio.sleep(10 * POLL_INTERVAL_S)

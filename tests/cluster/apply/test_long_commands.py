@@ -12,7 +12,8 @@ from tests.cluster.apply.fixture import ApplyFixture
 @pytest.mark.interpreted
 @pytest.mark.parametrize(("turns", "freeze_count"), [(2, 0), (8, 0), (9, 2)])
 def test_a_command_freezes_only_after_it_has_used_much_time(monkeypatch, turns, freeze_count):
-    freezes, clock = [], count(0, applier.LONG_COMMAND_S / 6.5).__next__
+    freezes = []
+    clock = count(0, applier.LONG_COMMAND_S / 6.5).__next__
     monkeypatch.setattr(applier, "thread_time", clock)
     monkeypatch.setattr(applier, "freeze_existing_objects", lambda: freezes.append(None))
     fixture = ApplyFixture()
@@ -25,7 +26,8 @@ def test_a_command_freezes_only_after_it_has_used_much_time(monkeypatch, turns, 
 
 @pytest.mark.interpreted
 def test_time_without_a_cpu_does_not_count(monkeypatch):
-    freezes, fixture = [], ApplyFixture()
+    freezes = []
+    fixture = ApplyFixture()
     apply = fixture.ledger.apply
 
     def apply_late(command, position):

@@ -11,7 +11,9 @@ from tests.cluster.apply.ledger import Note
 
 def test_the_result_of_the_state_machine_is_returned() -> None:
     fixture = ApplyFixture()
-    first, second, third = fixture.note(b"a"), fixture.note(b"b"), fixture.note(b"b")
+    first = fixture.note(b"a")
+    second = fixture.note(b"b")
+    third = fixture.note(b"b")
     fixture.commit()
     fixture.turn()
     assert (first.result, second.result) == (1, 2)

@@ -39,7 +39,8 @@ class Fixture:
 
 
 def test_a_rolled_back_member_fails_with_its_own_error_class() -> None:
-    fixture, quarantine = Fixture(), CONFLICT._replace(is_rolled_back=True)
+    fixture = Fixture()
+    quarantine = CONFLICT._replace(is_rolled_back=True)
     fixture.handle(quarantine)
     assert [type(error) for error in fixture.failures] == [RolledBackError]
     assert find_quarantine(fixture.data_dir) == quarantine

@@ -8,11 +8,9 @@ from tests.cluster.apply.ledger import Written
 
 def test_an_unfinished_entry_is_continued_before_the_next_one() -> None:
     fixture = ApplyFixture()
-    quick, slow, last = (
-        fixture.note(b"quick"),
-        fixture.note(b"slow", turns=3),
-        fixture.note(b"last"),
-    )
+    quick = fixture.note(b"quick")
+    slow = fixture.note(b"slow", turns=3)
+    last = fixture.note(b"last")
     fixture.commit()
     for _ in range(2):
         assert fixture.turn().index == 1

@@ -27,7 +27,9 @@ class Observed(Write):
 
     def __init__(self, model, key, size):
         super().__init__(model, size)
-        self.model, self.key, self.size = model, key, size
+        self.model = model
+        self.key = key
+        self.size = size
         self.is_queued = False
         self.limit_s = 0.0
 
@@ -112,7 +114,8 @@ class Model(Member):
         is_long = self.queue.waiting.is_long(*key)
         is_full = self.count + self.applier.pending_count >= PENDING_MAX or self.bytes > BYTES_MAX
         is_excess = is_full and is_long
-        deadline, before = self.draw_deadline(write), self.count
+        deadline = self.draw_deadline(write)
+        before = self.count
         self.is_adding = True
         self.queue.add(*key, write, write.size, deadline)
         self.is_adding = False
@@ -129,7 +132,8 @@ class Model(Member):
         write.limit_s = self.now_s + TIMEOUT_S
         if self.chance.random() < 0.4:
             return None
-        timeout_s, used_s = self.chance.choice((0.2, 1.0, 3.0, 60.0)), self.chance.random() / 10
+        timeout_s = self.chance.choice((0.2, 1.0, 3.0, 60.0))
+        used_s = self.chance.random() / 10
         spare_s = min(max(self.queue.window.round_trip_s, timeout_s / 4), timeout_s * 0.75)
         write.limit_s = min(write.limit_s, self.now_s + timeout_s - spare_s - used_s)
         return timeout_s, used_s
@@ -182,9 +186,12 @@ def test_every_burst_is_served_in_order_and_fairly_and_rejected_only_at_a_limit(
 
 
 def test_the_window_settles_at_three_round_trips_whatever_came_before():
-    chance, window, shortest_s = random.Random(1), WriteWindow(), 0.0
+    chance = random.Random(1)
+    window = WriteWindow()
+    shortest_s = 0.0
     for _ in range(200):
-        delay_s, rate = chance.choice((0.001, 0.02, 0.3)), chance.choice((1e6, 2e7, 1e8, 1e10))
+        delay_s = chance.choice((0.001, 0.02, 0.3))
+        rate = chance.choice((1e6, 2e7, 1e8, 1e10))
         is_full = chance.random() < 0.7
         for _ in range(40):
             before = window.size_bytes
@@ -192,7 +199,8 @@ def test_the_window_settles_at_three_round_trips_whatever_came_before():
             if round_trip_s < shortest_s or before == WINDOW_BYTES_MIN:
                 shortest_s = round_trip_s
             window.adapt(round_trip_s, was_full=is_full)
-            size, target_s = window.size_bytes, 3 * shortest_s + 0.05
+            size = window.size_bytes
+            target_s = 3 * shortest_s + 0.05
             size_max = WINDOW_BYTES_MAX if is_full else max(WINDOW_BYTES, before * 7 // 8)
             assert max(WINDOW_BYTES_MIN, before // 2) <= size <= min(size_max, 2 * before)
             if round_trip_s < target_s / 2:

@@ -13,7 +13,8 @@ from etcdpy.store.markers.peer_records import AdmissionState
 from etcdpy.tree.stored_membership import Member
 from tests.http.peering import bindings_of
 
-THREE, FIVE = (1, 2, 3), (1, 2, 3, 4, 5)
+THREE = (1, 2, 3)
+FIVE = (1, 2, 3, 4, 5)
 MEMBERS = [Member(number, (f"http://m{number}:1",)) for number in THREE]
 STARTED = [Member(3, ("http://m3:1",), "m3"), *MEMBERS[:2]]
 
@@ -63,7 +64,8 @@ def test_a_restored_store_is_not_blank_but_one_with_an_early_snapshot_is():
 
 
 def test_an_id_is_bound_to_the_first_store_that_claims_it():
-    bindings, view = bindings_of(1), View(MEMBERS, is_blank=False)
+    bindings = bindings_of(1)
+    view = View(MEMBERS, is_blank=False)
     for _ in range(2):
         report = respond_to_claim(claim(), view, bindings)
         assert report == Report(1, False, True, THREE, ("http://m1:1", "http://m2:1"))

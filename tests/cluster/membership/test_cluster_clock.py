@@ -16,7 +16,8 @@ from etcdpy.tree.tree import Tree
 from tests.harness.deadlines import DEADLINE_S
 
 S = 10**9
-HOUR, DAY = 3600, 86400
+HOUR = 3600
+DAY = 86400
 YEAR = 365 * DAY
 EPOCH = -(RELEASED_NS // S + 5 * YEAR)
 
@@ -25,12 +26,15 @@ class Machines:
     """Member 0 and its peers. `errors` has the seconds by which each clock is ahead."""
 
     def __init__(self, *errors, learners=(), silent=()):
-        self.errors, self.true_ns, self.steady_ns = [*errors], -EPOCH * S, 0
+        self.errors = [*errors]
+        self.true_ns = -EPOCH * S
+        self.steady_ns = 0
         ids = range(len(errors))
         self.peers = [SimpleNamespace(member_id=one, clock_reading=None) for one in ids[1:]]
         transport = SimpleNamespace(peers=self.peers, identity=SimpleNamespace(member_id=0))
         status = SimpleNamespace(conf=SimpleNamespace(voters={*ids} - {*learners}))
-        local, self.tree = WallClock(lambda: self.wall_ns(0), lambda: self.steady_ns), Tree()
+        local = WallClock(lambda: self.wall_ns(0), lambda: self.steady_ns)
+        self.tree = Tree()
         self.clock = ClusterClock(local, transport, status, self.tree)
         self.ping(silent)
 
@@ -173,7 +177,8 @@ def test_a_correction_does_not_come_and_go_at_the_limit():
 @pytest.mark.parametrize("size", [3, 4, 5])
 @pytest.mark.parametrize("wrong", [0, 1])
 def test_one_wrong_clock_never_shortens_a_ttl(size, wrong):
-    chance, machines = random.Random(size), Machines(*[0] * size)
+    chance = random.Random(size)
+    machines = Machines(*[0] * size)
     for _ in range(500):
         machines.errors[wrong] = chance.choice((0, 45, -45, HOUR, YEAR, -YEAR, EPOCH))
         silent = chance.sample(range(1, size), chance.randrange(size))

@@ -79,7 +79,8 @@ def test_an_automatic_change_needs_the_member_list_that_it_was_decided_on(
 
 
 def test_a_change_carries_its_urls_and_its_proposers_token() -> None:
-    added, removed = change_to_add(ONE, b"mine"), change_to_remove(1, b"other")
+    added = change_to_add(ONE, b"mine")
+    removed = change_to_remove(1, b"other")
     assert (peer_urls_of(added), token_of(added)) == (ONE.peer_urls, b"mine")
     assert (peer_urls_of(removed), token_of(removed)) == ((), b"other")
 

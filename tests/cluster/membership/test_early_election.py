@@ -10,7 +10,8 @@ from etcdpy.consensus.driver import Driver
 from tests.harness.virtual_time import run_virtual
 
 SPREAD_S = 0.1
-LEADER, OTHER = 1, 2
+LEADER = 1
+OTHER = 2
 
 
 @dataclass

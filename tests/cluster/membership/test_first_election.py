@@ -75,7 +75,8 @@ def test_a_majority_has_to_be_connected(
 
 def test_peers_that_connect_within_a_few_seconds_count_too() -> None:
     async def test() -> None:
-        driver, active = FakeDriver(), set[int]()
+        driver = FakeDriver()
+        active = set[int]()
         start_advancing_election(driver, [1, 2, 3], active)
         await asyncio.sleep((POLLS_MAX - 2) * POLL_INTERVAL_S)
         active.add(3)
@@ -94,7 +95,8 @@ def test_peers_that_connect_within_a_few_seconds_count_too() -> None:
 
 def test_the_election_is_not_advanced_once_there_is_a_leader_or_the_member_stops() -> None:
     async def test() -> None:
-        with_leader, stopped = FakeDriver(FakeStatus(leader_id=2)), FakeDriver()
+        with_leader = FakeDriver(FakeStatus(leader_id=2))
+        stopped = FakeDriver()
         start_advancing_election(with_leader, [1, 2, 3], {2, 3})
         task = start_advancing_election(stopped, [1, 2, 3], {2, 3})
         await asyncio.sleep(0)

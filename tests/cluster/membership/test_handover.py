@@ -132,7 +132,8 @@ def test_a_stalled_transfer_times_out(caplog: pytest.LogCaptureFixture) -> None:
 
 def test_another_voter_is_chosen_if_the_first_disconnects() -> None:
     async def main() -> None:
-        driver, connections = FakeDriver(completes_after_s=3.0), Connections({2: 5.0, 3: 9.0})
+        driver = FakeDriver(completes_after_s=3.0)
+        connections = Connections({2: 5.0, 3: 9.0})
         asyncio.get_running_loop().call_later(1.0, connections.connected.pop, 3)
         await time_of(driver, connections)
         assert driver.transfers == [3, 2]
@@ -144,7 +145,8 @@ def test_the_leader_stops_waiting_when_all_peers_disconnect() -> None:
     """This happens when all members are stopped together, because followers exit at once."""
 
     async def main() -> None:
-        driver, connections = FakeDriver(completes_after_s=None), Connections({2: 5.0, 3: 9.0})
+        driver = FakeDriver(completes_after_s=None)
+        connections = Connections({2: 5.0, 3: 9.0})
         asyncio.get_running_loop().call_later(0.2, connections.connected.clear)
         assert await time_of(driver, connections) < 0.3
 
@@ -153,11 +155,13 @@ def test_the_leader_stops_waiting_when_all_peers_disconnect() -> None:
 
 def prepare(driver, pause_s, *, voters=(1, 2, 3), connected=(2, 3), turns=0.0) -> bool:
     """Ask for a pause with an election timeout of one second, so many turns after member 1's."""
-    driver.status.conf, driver.status.has_committed_in_term = SimpleNamespace(voters=voters), True
+    driver.status.conf = SimpleNamespace(voters=voters)
+    driver.status.has_committed_in_term = True
     driver.status.progress = {one: SimpleNamespace(match=one) for one in voters}
     active_for_s = dict.fromkeys(connected, 9.0).get
     now_s = (600 + turns) * PAUSE_TURN_S
-    options, results = {"election_s": 1.0, "pause_s": pause_s, "now_s": now_s}, []
+    options = {"election_s": 1.0, "pause_s": pause_s, "now_s": now_s}
+    results = []
 
     async def main() -> None:
         results.append(await prepare_pause(driver, ME, active_for_s, **options))

@@ -38,7 +38,9 @@ NOT_ENOUGH_STARTED = "etcdserver: re-configuration failed due to not enough star
 UNHEALTHY = "etcdserver: unhealthy cluster"
 
 #: Connected for long enough, for too short a time, and not at all.
-HEALTHY, NEW, DOWN = HEALTHY_AFTER_S + 0.1, HEALTHY_AFTER_S - 0.1, None
+HEALTHY = HEALTHY_AFTER_S + 0.1
+NEW = HEALTHY_AFTER_S - 0.1
+DOWN = None
 
 
 def url_of(member_id: int) -> str:
@@ -409,7 +411,8 @@ def test_a_promoted_learner_keeps_its_urls(
 
 def test_leadership_moves_before_a_removal_but_not_for_a_rejected_one() -> None:
     async def test() -> None:
-        fixture, seen = Fixture({2: HEALTHY, 3: DOWN}), []
+        fixture = Fixture({2: HEALTHY, 3: DOWN})
+        seen = []
 
         async def step_aside(member_id: int) -> None:
             seen.append((member_id, len(fixture.proposed)))

@@ -18,7 +18,9 @@ LEADER_FAILED = TIMED_OUT + b", possibly due to previous leader failure"
 CONNECTION_LOST = TIMED_OUT + b", possibly due to connection lost"
 
 #: Connected since long before the request, since partway through it, and not at all.
-LONG, BRIEFLY, DISCONNECTED = 100.0, 3.0, None
+LONG = 100.0
+BRIEFLY = 3.0
+DISCONNECTED = None
 
 
 @dataclass

@@ -19,7 +19,10 @@ from tests.http.peering import (
     handshake,
 )
 
-MESSAGES, PING, PONG, GOODBYE = 1, 2, 3, 4
+MESSAGES = 1
+PING = 2
+PONG = 3
+GOODBYE = 4
 FRAME = struct.Struct("<III")
 ASKING = {
     "Connection": "Upgrade",

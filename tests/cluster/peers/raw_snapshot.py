@@ -11,7 +11,9 @@ from etcdpy.consensus.messages import Message, MessageKind, SnapshotRequest
 from tests.cluster.peers.raw_peer import RawConnection, Response, dial
 from tests.http.peering import SNAPSHOT, Node, handshake
 
-HEAD, ROWS, FOOT = 1, 2, 3
+HEAD = 1
+ROWS = 2
+FOOT = 3
 MESSAGE = Message(MessageKind.SNAPSHOT, 2, 1, 3, snapshot=SNAPSHOT)
 REQUEST = SnapshotRequest(2, MESSAGE)
 

@@ -85,7 +85,8 @@ def test_after_an_upgrade_no_connection_to_an_older_release_is_made() -> None:
         await old.start()
         await new.start()
         try:
-            refused, failed = new.transport.counters.rejected, new.transport.counters.failed
+            refused = new.transport.counters.rejected
+            failed = new.transport.counters.failed
             await until(lambda: refused[Cause.VERSION] and failed[Cause.VERSION], "both ways")
             await until(lambda: old.transport.counters.failed[Cause.VERSION], "the rejection")
             assert not new.has(old)

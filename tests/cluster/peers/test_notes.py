@@ -89,7 +89,8 @@ def test_notes_from_an_unknown_peer_are_ignored() -> None:
 
 @pytest.mark.parametrize("prefix", [b"", b"disk", b"disk full", b"disk full, log paused"])
 def test_an_overlapping_prefix_is_refused(prefix: bytes) -> None:
-    services, received = ServiceTable(), []
+    services = ServiceTable()
+    received = []
     services.register(b"disk full", lambda *note: received.append(note))
     services.register(b"disk slow", lambda *_: pytest.fail("it has another prefix"))
     with pytest.raises(ValueError, match="overlap"):

@@ -50,8 +50,13 @@ class Link:
     """Stands for a `PeerClient` during one exchange. `old` has the last exchange's messages."""
 
     def __init__(self, acceptor, known, fault, old):
-        self.acceptor, self.known, self.fault, self.old = acceptor, known, fault, old
-        self.sent, self.responses, self.handshakes = [], [], []
+        self.acceptor = acceptor
+        self.known = known
+        self.fault = fault
+        self.old = old
+        self.sent = []
+        self.responses = []
+        self.handshakes = []
         self.closed_count = 0
 
     def close(self):
@@ -68,7 +73,8 @@ class Link:
             path += "x" * (self.fault == "path")
             headers = headers | self.damage(headers)
         try:
-            found, lines = self.check(path, headers, handshake), {}
+            found = self.check(path, headers, handshake)
+            lines = {}
         except ChallengeError as error:
             found = None
             lines = dict(line.split(": ") for line in error.headers.decode().splitlines())
@@ -108,8 +114,10 @@ def dial(dialler, link, expected, **options):
 
 def exchange(chance, dialler, acceptor, old):
     """Run one handshake, check it, and return the name of its outcome."""
-    known, expected = dialler.draw_binding(chance), acceptor.draw_binding(chance)
-    is_due, body = chance.random() < 0.5, chance.choice(({}, {"data": b"x"}))
+    known = dialler.draw_binding(chance)
+    expected = acceptor.draw_binding(chance)
+    is_due = chance.random() < 0.5
+    body = chance.choice(({}, {"data": b"x"}))
     fault = chance.choice(FAULTS) if chance.random() < 0.5 else None
     is_plain = not (is_due or dialler.is_required)
     link = Link(acceptor, known, fault, old)
@@ -122,7 +130,8 @@ def exchange(chance, dialler, acceptor, old):
     assert link.handshakes[-1].expected == expected[:8].replace(acceptor.store_id[:8], b"")
     shown = str([link.sent[is_plain:], link.responses])
     assert acceptor.store_id.hex() not in shown
-    is_known, is_expected = known == dialler.store_id, expected == acceptor.store_id
+    is_known = known == dialler.store_id
+    is_expected = expected == acceptor.store_id
     has_secret = is_known or is_expected or dialler.token == acceptor.token != b""
     if not has_secret or fault in FAULTS[:2]:
         assert "the server has proven neither" in str(result)
@@ -145,7 +154,8 @@ def exchange(chance, dialler, acceptor, old):
 
 
 def test_only_a_fresh_and_unchanged_proof_of_a_shared_secret_is_accepted():
-    chance, outcomes = random.Random(1), Counter()
+    chance = random.Random(1)
+    outcomes = Counter()
     peers = [Peer(number, chance) for number in range(len(TOKENS))]
     old = SimpleNamespace(request={PROOFS: "0"}, response={CHALLENGE: "0", PROOFS: "0"})
     for _ in range(2500):

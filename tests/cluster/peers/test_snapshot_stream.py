@@ -76,7 +76,8 @@ def test_an_empty_snapshot_and_one_of_many_blocks_arrive_too() -> None:
 def test_rows_of_several_machines_and_the_level_arrive() -> None:
     async def test() -> None:
         async with cluster(1, 2) as (one, two):
-            one.disk.version, one.disk.level = 2, 7
+            one.disk.version = 2
+            one.disk.level = 7
             one.disk.rows = [Rows(1, b"a", 1), Rows(1, b"b", 2), Rows(1, b"c", 1)]
             one.transport.send_snapshot(REQUEST)
             await until(lambda: one.driver.reports, "reported")
@@ -91,7 +92,8 @@ def test_rows_of_several_machines_and_the_level_arrive() -> None:
 def test_versions_arrive_after_the_rows() -> None:
     async def test() -> None:
         async with cluster(1, 2) as (one, two):
-            one.disk.version, one.disk.level = 2, 5
+            one.disk.version = 2
+            one.disk.level = 5
             one.disk.versions = [(3, b"small"), (1, bytes(5 << 20))]
             one.transport.send_snapshot(REQUEST)
             await until(lambda: one.driver.reports, "reported")
@@ -106,7 +108,8 @@ def test_versions_arrive_after_the_rows() -> None:
 def test_damaged_versions_stop_the_sender_but_not_the_receiver() -> None:
     async def test() -> None:
         async with cluster(1, 2) as (one, two):
-            one.disk.version, one.disk.level = 2, 5
+            one.disk.version = 2
+            one.disk.level = 5
             one.disk.versions = [(1, b"intact"), FatalError("a file is damaged")]
             one.transport.send_snapshot(REQUEST)
             await until(lambda: one.driver.reports, "reported")
@@ -123,7 +126,8 @@ def test_the_receiver_gets_time_to_index_each_version(monkeypatch: pytest.Monkey
 
     async def test() -> None:
         async with cluster(1, 2, limits=faster(snapshot_finish_timeout_s=0.001)) as (one, _):
-            one.disk.version, one.disk.level = 2, 5
+            one.disk.version = 2
+            one.disk.level = 5
             one.disk.versions = [(1_000_000, b"many")]
             one.transport.send_snapshot(REQUEST)
             await until(lambda: one.driver.reports, "reported")
@@ -352,8 +356,10 @@ def test_a_call_may_finish_before_it_is_awaited(monkeypatch: pytest.MonkeyPatch)
     """Python 3.14 returns a finished future if the thread was quick."""
 
     async def test() -> None:
-        loop, runner = asyncio.get_running_loop(), ThreadRunner()
-        finished, pending = loop.create_future(), loop.create_future()
+        loop = asyncio.get_running_loop()
+        runner = ThreadRunner()
+        finished = loop.create_future()
+        pending = loop.create_future()
         finished.set_result(1)
         jobs = [finished, pending]
         executing = SimpleNamespace(run_in_executor=lambda *_: jobs.pop(0))

@@ -61,7 +61,8 @@ def test_a_batch_is_one_frame() -> None:
         async with cluster(1, 2) as (one, two):
             one.send(*(heartbeat(1, 2, i) for i in range(50)))
             await until(lambda: len(two.driver.messages) == 50, "all arrived")
-            sent, received = one.find_peer(2), two.find_peer(1)
+            sent = one.find_peer(2)
+            received = two.find_peer(1)
             assert sent is not None
             assert received is not None
             assert (sent.counters.sent_frames, sent.counters.sent_messages) == (1, 50)
@@ -197,7 +198,8 @@ def test_messages_are_exchanged_with_a_member_that_is_not_known_yet() -> None:
     """A member that lacks the change that added the leader can learn it only from that leader."""
 
     async def test() -> None:
-        one, two = Node(1), Node(2)
+        one = Node(1)
+        two = Node(2)
         one.knows(two)
         try:
             await one.start()
@@ -220,7 +222,9 @@ def test_messages_are_exchanged_with_a_member_that_is_not_known_yet() -> None:
 
 def test_a_guest_is_dialled_at_its_advertised_url() -> None:
     async def test() -> None:
-        one, two, moved = Node(1), Node(2), Node(1)
+        one = Node(1)
+        two = Node(2)
+        moved = Node(1)
         one.knows(two)
         one.transport.update_self([moved.url])
         try:

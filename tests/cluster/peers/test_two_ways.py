@@ -21,7 +21,8 @@ from tests.http.peering import (
 @asynccontextmanager
 async def one_way_pair(**changes: object) -> AsyncIterator[tuple[Node, Node]]:
     """Yield the connected members 1 and 2. Member 1 has a wrong URL for member 2."""
-    one, two = Node(1, faster(**changes)), Node(2, faster(**changes))
+    one = Node(1, faster(**changes))
+    two = Node(2, faster(**changes))
     two.transport.update_self([closed_port_url()])
     one.transport.add_peer(2, [closed_port_url()])
     two.knows(one)
@@ -69,7 +70,8 @@ def test_large_batches_go_both_ways_at_once() -> None:
 
 def test_messages_queued_before_the_stream_exists_are_sent_on_it() -> None:
     async def test() -> None:
-        one, two = Node(1), Node(2)
+        one = Node(1)
+        two = Node(2)
         one.transport.add_peer(2, [closed_port_url()])
         two.knows(one)
         one.send(heartbeat(1, 2, 1))  # neither has dialled yet

@@ -57,7 +57,8 @@ def test_a_member_believes_no_server_that_accepts_it_without_a_proof(kind):
 def test_a_dial_that_could_stop_a_founder_needs_the_token_at_any_level(headers):
     async def test():
         async with lone_member() as node:
-            transport, noticed = node.transport, []
+            transport = node.transport
+            noticed = []
             transport.proofs = Proofs(transport.identity.store_id, b"token")
             transport.is_contestable = lambda: True
             transport.on_handshake = transport.on_misaddressed = noticed.append
@@ -75,7 +76,8 @@ def test_a_dial_that_could_stop_a_founder_needs_the_token_at_any_level(headers):
 def test_an_acceptance_does_not_repeat_the_secret_half_of_a_proven_store_id():
     async def test():
         async with lone_member() as node, PeerClient(None) as client:
-            transport, store_id = node.transport, bytes(range(16))
+            transport = node.transport
+            store_id = bytes(range(16))
             transport.identity = replace(transport.identity, store_id=store_id)
             transport.bindings.store_id, transport.proofs = store_id, Proofs(store_id)
             own = replace(transport.identity, member_id=2, store_id=bytes(16))

@@ -19,8 +19,10 @@ from etcdpy.consensus.messages import (
 )
 from tests.http.peering import CHECKS, Node, Place, append, heartbeat, run, stop_all, until
 
-ME, OTHER = 1, 2
-TERM, LAST = 3, 7
+ME = 1
+OTHER = 2
+TERM = 3
+LAST = 7
 GARBAGE = (Entry(0, 0, EntryKind.NORMAL, b"x"), Entry(0, 0, EntryKind.NORMAL, b"garbage"))
 GARBAGE_CHANGE = (Entry(0, 0, EntryKind.CONF_CHANGE, b"garbage"),)
 
@@ -144,7 +146,8 @@ def test_a_guest_peer_cannot_commit_beyond_the_end_of_the_log() -> None:
 
 def test_a_rejected_message_ends_the_stream_and_the_next_stream_works() -> None:
     async def test() -> None:
-        one, two = Node(1), Node(2)
+        one = Node(1)
+        two = Node(2)
         one.knows(two)
         try:
             await one.start()
@@ -184,7 +187,8 @@ def test_a_removal_notice_from_a_guest_peer_is_ignored(
         raise PeerConnectionError(Cause.REMOVED, "removed member 1")
 
     async def test() -> None:
-        one, two = Node(1), Node(2)
+        one = Node(1)
+        two = Node(2)
         two.knows(one)
         monkeypatch.setattr(one.transport.dialer, "open_stream", refuse)
         try:

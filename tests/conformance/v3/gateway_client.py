@@ -27,7 +27,8 @@ def ask(url: str, step: dict[str, Any], saved: dict[str, str]) -> list[Any]:
     def fill(text: str) -> str:
         return re.sub(r"\$\{(\w+)\}", lambda match: saved[match[1]], text)
 
-    body, mask = step.get("body", {}), step.get("mask", [])
+    body = step.get("body", {})
+    mask = step.get("mask", [])
     text = body["text"] if isinstance(body, dict) and "text" in body else json.dumps(body)
     headers = {name: fill(value) for name, value in step.get("headers", {}).items()}
     connection = http.client.HTTPConnection(urlsplit(url).netloc, timeout=DEADLINE_S)

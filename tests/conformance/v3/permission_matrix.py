@@ -38,7 +38,9 @@ USERS = {
     "halves": ["read-a-m", "from-m"],
     "app": ["prefix"],
 }
-ANONYMOUS, BAD_TOKEN, DELETED_USER = "nobody", "a bad token", "a deleted user"
+ANONYMOUS = "nobody"
+BAD_TOKEN = "a bad token"
+DELETED_USER = "a deleted user"
 CALLERS = (ANONYMOUS, BAD_TOKEN, DELETED_USER, *USERS)
 RANGES = [
     ("b", ""),

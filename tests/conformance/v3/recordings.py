@@ -114,7 +114,8 @@ class Script:
         shown: dict[str, Any] = {}
         descriptors: Any = message.DESCRIPTOR.fields
         for descriptor in descriptors:
-            name, value = descriptor.name, getattr(message, descriptor.name)
+            name = descriptor.name
+            value = getattr(message, descriptor.name)
             is_message = descriptor.type == FieldDescriptor.TYPE_MESSAGE
             if descriptor.is_repeated:
                 values = [

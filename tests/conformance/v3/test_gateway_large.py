@@ -78,7 +78,8 @@ def test_long_watch_responses_are_lines(member: Member) -> None:
     with connection_to(member) as connection:
         create = {"create_request": {**LARGE, "start_revision": 1}}
         connection.request("POST", "/v3/watch", json.dumps(create))
-        response, values = connection.getresponse(), []
+        response = connection.getresponse()
+        values = []
         while len(values) < 3:
             events = json.loads(response.readline())["result"].get("events", [])
             values += [event["kv"]["value"] for event in events]

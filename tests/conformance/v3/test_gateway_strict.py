@@ -273,7 +273,8 @@ def test_random_requests_have_the_same_outcome(count: int, new_pair: list[Member
             (outcome, random_transaction(source)),
         ]
         for request, given in cases:
-            ours, theirs = request(etcdpy, given), request(etcd, given)
+            ours = request(etcdpy, given)
+            theirs = request(etcd, given)
             if ours != theirs:
                 different.append((seed, given, ours, theirs))
     assert not different, "\n".join(map(ascii, different[:40]))

@@ -98,7 +98,8 @@ def test_passwords_and_permissions_from_a_snapshot_take_effect(tmp_path: Path) -
     with Cluster(
         Kind.ETCDPY, tmp_path, 3, *FREQUENT_SNAPSHOTS, "--bcrypt-cost=4", links=True, steady=False
     ) as cluster:
-        leader, (away, other) = start(cluster).leader(), cluster.followers()
+        leader = start(cluster).leader()
+        (away, other) = cluster.followers()
         with Player(away.client_url) as player:
             caller = Caller(player)
             caller.prepare()
@@ -126,7 +127,8 @@ def is_learner(member: Member, member_id: int) -> bool:
     """Return whether a member lists another as a learner. Its backup must agree."""
     listed = ask(member, "Cluster/MemberList", linearizable=True).members
     with Player(member.client_url) as player:
-        stream, data = player.open("Maintenance/Snapshot"), b""
+        stream = player.open("Maintenance/Snapshot")
+        data = b""
         stream.send(rpc.SnapshotRequest())
         stream.close()
         while isinstance(part := stream.receive(), rpc.SnapshotResponse):

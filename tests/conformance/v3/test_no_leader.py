@@ -63,7 +63,8 @@ def test_the_responses_of_a_member_without_a_leader(tmp_path: Path) -> None:
 def test_calls_survive_an_election(tmp_path: Path) -> None:
     with Cluster(Kind.ETCDPY, tmp_path, 3) as cluster:
         start(cluster)
-        leader, follower = cluster.leader(), cluster.followers()[0]
+        leader = cluster.leader()
+        follower = cluster.followers()[0]
         with Player(follower.client_url) as player:
             player.ask("/etcdserverpb.KV/Put", PUT)
             leader.kill()

@@ -59,7 +59,8 @@ def odd_texts(descriptor: Any) -> Iterator[str]:
 def test_a_malformed_request_gets_a_response_and_causes_no_traceback(
     name: str, member: Member
 ) -> None:
-    target, logged = METHODS[name], len(member.log_text())
+    target = METHODS[name]
+    logged = len(member.log_text())
     with Player(member.client_url) as player, BlockingClient([member.client_url]) as client:
 
         def release_locks() -> None:

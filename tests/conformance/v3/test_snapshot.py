@@ -64,7 +64,8 @@ class Restored(Member):
 
 @pytest.mark.needs("etcdctl")
 def test_a_backup_is_consistent_despite_concurrent_writes(tmp_path: Path) -> None:
-    backup, is_over = tmp_path / "backup", Event()
+    backup = tmp_path / "backup"
+    is_over = Event()
     with Member(Kind.ETCDPY, tmp_path / "member") as member, Player(member.client_url) as player:
         member.start()
         for number in range(300):

@@ -78,7 +78,8 @@ def test_a_burst_of_large_values_arrives_live_and_from_the_history(
     path: str, member: Member, tmp_path: Path
 ) -> None:
     watch = {"http": over_http, "websocket": over_websocket}.get(path, over_grpc)
-    key, port = path.encode(), member.client_port
+    key = path.encode()
+    port = member.client_port
     with ExitStack() as stack:
         channel = stack.enter_context(grpc.insecure_channel(f"127.0.0.1:{port}"))
         if path == "proxy":

@@ -250,7 +250,8 @@ class Client:
                 self.turn()
                 assert self.h2.local_flow_control_window(stream), "no window is opened"
                 continue
-            part, data = data[:room], data[room:]
+            part = data[:room]
+            data = data[room:]
             self.h2.send_data(stream, part, end_stream=is_last and not data)
 
     def ask(self, path: str, message: bytes, *fields: tuple[str, str]) -> int:
@@ -268,7 +269,8 @@ class Client:
 
     def messages(self, stream: int) -> list[bytes]:
         """Return the messages of a response."""
-        data, found = bytes(self.data[stream]), []
+        data = bytes(self.data[stream])
+        found = []
         while data:
             size = int.from_bytes(data[1:5], "big")
             assert len(data) >= size + 5
@@ -302,13 +304,15 @@ class Uploads:
 
     def run(self) -> None:
         """Send until all is sent or no window is open."""
-        client, is_moving = self.client, True
+        client = self.client
+        is_moving = True
         while is_moving:
             is_moving = False
             for stream, data in list(self.left.items()):
                 room = min(client.h2.local_flow_control_window(stream), FRAME_BYTES_MAX)
                 if room > 0:
-                    is_moving, is_last = True, len(data) <= room
+                    is_moving = True
+                    is_last = len(data) <= room
                     client.h2.send_data(stream, bytes(data[:room]), end_stream=is_last)
                     self.left[stream] = data[room:]
                     if is_last:

@@ -85,7 +85,9 @@ class Services:
     """One instance of each method."""
 
     def __init__(self) -> None:
-        self.late, self.chat, self.large = Late(), Chat(), Large()
+        self.late = Late()
+        self.chat = Chat()
+        self.large = Large()
 
     def by_path(self) -> dict[bytes, Method]:
         methods = {

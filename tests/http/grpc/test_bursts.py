@@ -84,7 +84,8 @@ def test_a_burst_of_small_requests_waits_for_windows_too(throttled: Uploads) -> 
 
 
 def test_cancelled_requests_give_their_windows_to_others(throttled: Uploads) -> None:
-    client, last = throttled.client, max(throttled.left)
+    client = throttled.client
+    last = max(throttled.left)
     for stream in range(1, last, 2):
         client.h2.reset_stream(stream)
         throttled.left.pop(stream, None)
@@ -227,7 +228,8 @@ def test_batches_of_cancellations_end_the_connection_only_if_rapid(
 ) -> None:
     monkeypatch.setattr("etcdpy.http.grpc.reader.RAPID_RESET_MS", 10**6 if is_rapid else -(10**6))
     monkeypatch.setattr("etcdpy.http.http2.rate_limit.FRAMES_MAX", 500)
-    client, output = Client(info=ConnectionInfo(is_tls=True)), b""
+    client = Client(info=ConnectionInfo(is_tls=True))
+    output = b""
     for batch in range(FRAMES_PER_STREAM + 6):
         streams = range(200 * batch + 1, 200 * batch + 201, 2)
         output += flood(client, heads(streams)) + flood(client, resets(streams))

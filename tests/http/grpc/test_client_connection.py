@@ -38,7 +38,8 @@ class Server:
     def turn(self) -> None:
         """Exchange data in both directions until neither side has any left."""
         while True:
-            from_client, from_server = self.client.take_output(), self.h2.data_to_send()
+            from_client = self.client.take_output()
+            from_server = self.h2.data_to_send()
             if not (from_client or from_server):
                 return
             self.client.receive(from_server)
@@ -93,7 +94,8 @@ def test_a_request_has_the_format_that_a_server_expects() -> None:
 
 
 def test_large_messages_go_both_ways_through_windows() -> None:
-    server, message = Server(), random.Random(1).randbytes(2 * STREAM_WINDOW + 7)
+    server = Server()
+    message = random.Random(1).randbytes(2 * STREAM_WINDOW + 7)
     call = begin(server, message)
     assert server.requests[1] == pack(message)
     server.respond(1, message)
@@ -183,7 +185,8 @@ def test_random_bytes_from_a_server_end_calls_with_a_status() -> None:
         client = ClientConnection("x", is_tls=False)
         call = client.begin("/a/b")
         for _ in range(20):
-            kind, flags = rng.randrange(11), rng.choice([0, 1, 4, 5, 255])
+            kind = rng.randrange(11)
+            flags = rng.choice([0, 1, 4, 5, 255])
             stream = rng.choice([NO_STREAM, FIRST])
             client.receive(frames.frame(kind, flags, stream, rng.randbytes(rng.randrange(9))))
         client.fail_calls("gone")
@@ -192,7 +195,8 @@ def test_random_bytes_from_a_server_end_calls_with_a_status() -> None:
 
 def test_calls_ended_by_a_goaway_are_reported() -> None:
     server = Server()
-    _, second = begin(server), begin(server)
+    _ = begin(server)
+    second = begin(server)
     server.h2.close_connection(last_stream_id=1)
     assert server.client.receive(server.h2.data_to_send()) == [second]
 
@@ -213,4 +217,5 @@ def test_a_load_balancers_error_page_is_not_parsed_as_a_message() -> None:
     assert call.status == Status(14, "unexpected HTTP status code received from server: 502")
 
 
-NO_STREAM, FIRST = frames.NO_STREAM, b"\0\0\0\1"
+NO_STREAM = frames.NO_STREAM
+FIRST = b"\0\0\0\1"

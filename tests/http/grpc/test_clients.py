@@ -178,7 +178,8 @@ def test_http_2_is_preferred_where_a_client_offers_both(
     pair: Pair, offered: list[str], agreed: str | None
 ) -> None:
     context = ssl.create_default_context()
-    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    context.check_hostname = False
+    context.verify_mode = ssl.CERT_NONE
     if offered:
         context.set_alpn_protocols(offered)
     settings = TlsSettings(str(pair.cert), str(pair.key))
@@ -192,7 +193,8 @@ def test_http_2_is_preferred_where_a_client_offers_both(
 
 @pytest.mark.skipif(shutil.which("curl") is None, reason="curl is not on PATH")
 def test_curl(server: ServerThread, tmp_path: Path) -> None:
-    message, url = tmp_path / "message", f"http://127.0.0.1:{server.port}"
+    message = tmp_path / "message"
+    url = f"http://127.0.0.1:{server.port}"
     message.write_bytes(b"\0\0\0\0\2hi")
     words = ["curl", "-s", "--http2-prior-knowledge", "--data-binary", f"@{message}"]
     words += ["-H", "content-type: application/grpc", "-H", "te: trailers", url + ECHO]

@@ -55,7 +55,8 @@ def test_responses_of_one_loop_iteration_are_sent_in_one_write() -> None:
 
 
 def test_a_large_message_goes_both_ways_through_small_windows() -> None:
-    client, message = Client(), random.Random(1).randbytes(1_500_000)
+    client = Client()
+    message = random.Random(1).randbytes(1_500_000)
     client.echo(message)
     assert client.server._sender.buffered_bytes == client.server._sender.unread_bytes == 0
 
@@ -63,7 +64,8 @@ def test_a_large_message_goes_both_ways_through_small_windows() -> None:
 def test_sending_stops_at_the_window_and_resumes_when_it_opens() -> None:
     client = Client()
     client.is_reading = False
-    stream, small = client.ask(LARGE, b"300000"), client.ask(ECHO, b"x")
+    stream = client.ask(LARGE, b"300000")
+    small = client.ask(ECHO, b"x")
     got_bytes = len(client.data[stream])
     assert client.h2.inbound_flow_control_window == 0
     assert not client.ended & {stream, small}  # the connection's window is used up too
@@ -121,7 +123,9 @@ def test_a_thousand_interleaved_streams() -> None:
 
 
 def test_interleaved_large_uploads_may_exceed_the_window_of_the_connection() -> None:
-    client, count, size = Client(), 64, 300_000
+    client = Client()
+    count = 64
+    size = 300_000
     assert count * size > client.h2.outbound_flow_control_window
     uploads = Uploads(client, ECHO, count, size)
     streams = list(uploads.left)
@@ -137,7 +141,8 @@ def test_memory_for_incomplete_messages_is_limited() -> None:
     client.turn()
     for stream in streams:
         for at in range(0, len(data), 16384):
-            number, part = stream.to_bytes(4, "big"), data[at : at + 16384]
+            number = stream.to_bytes(4, "big")
+            part = data[at : at + 16384]
             client.server.data_received(frames.frame(frames.DATA, 0, number, part))
     client.turn()
     assert client.status(streams[-2])[0] == client.status(streams[-1])[0] == 8
@@ -306,7 +311,8 @@ def test_calls_over_the_stream_limit_are_refused_and_can_be_retried() -> None:
 
 def test_a_half_closed_client_gets_its_responses() -> None:
     client = Client()
-    late, chat = client.ask(LATE, b"x"), client.begin(CHAT)
+    late = client.ask(LATE, b"x")
+    chat = client.begin(CHAT)
     client.turn()
     assert client.server.eof_received()
     client.turn()

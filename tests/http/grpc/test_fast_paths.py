@@ -47,7 +47,9 @@ def describe(head: Head) -> dict[str, object]:
 
 @pytest.mark.parametrize("has_http", [False, True])
 def test_cached_heads_equal_parsed_heads(has_http: bool) -> None:
-    random, encoder, reader = Random(1), hpack.Encoder(), HeadReader(has_http=has_http)
+    random = Random(1)
+    encoder = hpack.Encoder()
+    reader = HeadReader(has_http=has_http)
     for _ in range(1500):
         fields = random_fields(random)
         block = encoder.encode(fields, huffman=len(str(fields)) < 500 and random.random() < 0.5)
@@ -64,11 +66,13 @@ def client_with_windows(size: int) -> Client:
 
 @pytest.mark.parametrize("window", [3000, 40_000, 1 << 24])
 def test_messages_arrive_intact_whether_they_are_framed_at_once_or_queued(window: int) -> None:
-    random, client = Random(window), client_with_windows(window)
+    random = Random(window)
+    client = client_with_windows(window)
     chat = client.begin(CHAT)
     client.send(chat, b"", is_last=False)
     client.turn()
-    sent, edges = [b""], [3, 4096, FRAME_BYTES_MAX - 5, 2 * FRAME_BYTES_MAX - 5, 100_000]
+    sent = [b""]
+    edges = [3, 4096, FRAME_BYTES_MAX - 5, 2 * FRAME_BYTES_MAX - 5, 100_000]
     for _ in range(12):
         messages = [random.randbytes(random.choice(edges) + random.randint(-1, 1)) for _ in "abcd"]
         streams = [client.begin(ECHO) for _ in messages]

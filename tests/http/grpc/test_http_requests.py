@@ -208,7 +208,8 @@ def test_a_stalled_body_times_out(start: Start) -> None:
 
 def test_a_slow_watcher_is_paused_and_misses_nothing(start: Start) -> None:
     setup = start()
-    slow, quick = setup.watch(is_reading=False), setup.watch()
+    slow = setup.watch(is_reading=False)
+    quick = setup.watch()
     values = [b"%d" % number * 30_000 for number in range(10)]
     for value in values:
         setup.put(value)
@@ -225,7 +226,8 @@ def test_a_slow_watcher_is_paused_and_misses_nothing(start: Start) -> None:
 def test_many_slow_watchers_share_a_limit_for_the_connection(start: Start) -> None:
     setup = start(streams_max=1000)
     setup.client.h2.update_settings({frames.INITIAL_WINDOW_SIZE: 0})
-    watchers_count, event_bytes = 200, 10_200
+    watchers_count = 200
+    event_bytes = 10_200
     for _ in range(watchers_count):
         setup.watch(is_reading=False)
     for _ in range(8):  # together 16 MB, of which the limit for each stream allows 14
@@ -243,7 +245,8 @@ def test_many_slow_watchers_share_a_limit_for_the_connection(start: Start) -> No
 
 def test_a_burst_of_large_responses_waits_and_is_not_rejected(start: Start) -> None:
     setup = start(streams_max=1000)
-    client, value = setup.client, b"v" * 1_000_000
+    client = setup.client
+    value = b"v" * 1_000_000
     setup.put(value)
     client.h2.update_settings({frames.INITIAL_WINDOW_SIZE: 0})
     replies = [client.open("GET", "/v2/keys/k") for _ in range(80)]
@@ -286,8 +289,11 @@ def test_the_initial_window_is_the_default_until_a_body_needs_more(start: Start)
 @pytest.mark.parametrize("window", [THROTTLED_WINDOW, frames.WINDOW_DEFAULT])
 def test_a_request_does_not_depend_on_a_larger_initial_window(start: Start, window: int) -> None:
     """Java's HttpClient does not resume a request whose window a SETTINGS frame has enlarged."""
-    setup, value = start(), b"v" * 100_000
-    client, sender, body = setup.client, setup.sender(), b"value=" + value
+    setup = start()
+    value = b"v" * 100_000
+    client = setup.client
+    sender = setup.sender()
+    body = b"value=" + value
     setup.thread.call(lambda: sender.admission.set_window(sender, window))
     client.sync()
     setup.put(value)
@@ -307,8 +313,10 @@ def test_complete_bodies_that_wait_for_memory_are_throttled_and_not_rejected(
     start: Start, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("etcdpy.http.grpc.admission.CONNECTION_BYTES_MAX", 500_000)
-    setup, body = start(), b"value=" + b"v" * 60_000
-    client, server = setup.client, setup.server
+    setup = start()
+    body = b"value=" + b"v" * 60_000
+    client = setup.client
+    server = setup.server
     memory = server.large_requests = LargeRequests(server.loop, 400_000)
     other = Claim(memory, Body(0, lambda: None), "other", None)
     setup.thread.call(lambda: (other.hold(memory.serving.bytes_max), other.serve()))
@@ -338,7 +346,8 @@ def test_a_response_that_is_not_read_times_out(start: Start) -> None:
 
 def test_a_reset_ends_only_its_watch(start: Start) -> None:
     setup = start()
-    cancelled, kept = setup.watch(), setup.watch()
+    cancelled = setup.watch()
+    kept = setup.watch()
     setup.client.cancel(cancelled)
     setup.client.sync()
     assert setup.thread.backend.store_stats()["watchers"] == 1

@@ -17,7 +17,8 @@ from tests.http.grpc.uploaders import MEMORY_BYTES, SIZE, TOO_MANY, Server
 def test_interleaved_requests_all_complete_in_bounded_memory(
     connection_count, stream_count, is_waiting
 ):
-    server, count = Server(), connection_count * stream_count
+    server = Server()
+    count = connection_count * stream_count
     for _ in range(connection_count):
         client = server.connect()
         for _ in range(stream_count):
@@ -141,7 +142,8 @@ def begin_puts(server, client, count, path=LATE):
 
 def test_small_requests_and_other_connections_of_its_user_pass_a_silent_loader():
     server = Server()
-    loader, other = server.connect(), server.connect()
+    loader = server.connect()
+    other = server.connect()
     begin_puts(server, loader, 40)
     small = server.put(loader, ECHO, 5000)
     large = [server.put(other, path, 20_000) for path in (ECHO, ECHO, ECHO, CHAT)]
@@ -152,7 +154,9 @@ def test_small_requests_and_other_connections_of_its_user_pass_a_silent_loader()
 @pytest.mark.parametrize("is_dispatched", [False, True])
 def test_silent_streams_are_reset_only_while_others_wait(is_dispatched, caplog):
     server = Server()
-    loader, second, other = server.connect(), server.connect(), server.connect()
+    loader = server.connect()
+    second = server.connect()
+    other = server.connect()
     streams = [loader.begin(CHAT if is_dispatched else LATE) for _ in range(12)]
     for stream in streams:
         loader.h2.send_data(stream, pack(b"first") * is_dispatched + pack(bytes(SIZE))[:100])
@@ -200,7 +204,8 @@ def test_a_loader_may_stop_for_less_than_the_stall_time():
 
 def test_a_lost_connection_frees_its_memory_and_its_places() -> None:
     server = Server()
-    lost, other = server.connect(), server.connect()
+    lost = server.connect()
+    other = server.connect()
     for client in [lost] * 40 + [other]:
         server.put(client)
     server.send()

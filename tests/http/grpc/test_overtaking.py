@@ -26,7 +26,8 @@ def queue_requests(client, count):
 def test_urgent_frames_pass_waiting_requests():
     client = connect()
     client.is_reading = False
-    renewals, large = client.begin(RENEW), client.ask(LARGE, b"70000")
+    renewals = client.begin(RENEW)
+    large = client.ask(LARGE, b"70000")
     client.h2.increment_flow_control_window(1_000_000)
     streams = queue_requests(client, 600)
     client.send_out()
@@ -46,7 +47,8 @@ def test_urgent_frames_pass_waiting_requests():
 @pytest.mark.parametrize("step_bytes", [7, 100, 1000, 100_000])
 def test_renewals_stay_in_order_however_the_input_is_divided(step_bytes):
     client = connect()
-    renewals, streams = client.begin(RENEW), queue_requests(client, 250)
+    renewals = client.begin(RENEW)
+    streams = queue_requests(client, 250)
     client.send_out()
     messages = [b"%d" % number for number in range(60)]
     for number, message in enumerate(messages):

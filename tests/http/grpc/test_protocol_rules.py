@@ -132,7 +132,8 @@ def test_a_frame_flood_closes_the_connection(kind: str) -> None:
 
 
 def test_rapid_resets_close_the_connection() -> None:
-    client, last = Client(), b""
+    client = Client()
+    last = b""
     stream = -1
     while not client.wire.is_closed:
         stream += 2
@@ -144,7 +145,8 @@ def test_rapid_resets_close_the_connection() -> None:
 
 def test_a_client_that_reads_responses_may_keep_sending_control_frames() -> None:
     client = Client()
-    update, ping = frames.window_update(NO_STREAM, 80), frame(frames.PING, 0, NO_STREAM, bytes(8))
+    update = frames.window_update(NO_STREAM, 80)
+    ping = frame(frames.PING, 0, NO_STREAM, bytes(8))
     for count in range(FRAMES_MAX // 5):  # as Go's client does before each call
         stream = 2 * count + 1
         message = frame(frames.DATA, frames.END_STREAM, stream.to_bytes(4, "big"), bytes(5))

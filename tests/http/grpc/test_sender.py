@@ -53,7 +53,9 @@ def test_requests_behind_a_slow_reader_wait_and_are_answered() -> None:
 def test_an_event_overtakes_a_large_response() -> None:
     client = Client()
     open_windows(client)
-    chat, other, large = client.begin(CHAT), client.begin(LARGE), client.begin(LARGE)
+    chat = client.begin(CHAT)
+    other = client.begin(LARGE)
+    large = client.begin(LARGE)
     client.send(chat, b"first", is_last=False)
     client.turn()
     for stream in (other, large):

@@ -16,10 +16,15 @@ class Sender:
     """Sends one piece per flush, and appends its client to `sent`."""
 
     def __init__(self, server, sent, client, pieces_count):
-        self.server, self.sent, self.client = server, sent, client
+        self.server = server
+        self.sent = sent
+        self.client = client
         self.ready = {number: mock.Mock() for number in range(pieces_count)}
-        self.origin, self.transport = mock.Mock(v3_client=lambda _: client), mock.Mock()
-        self.window, self.can_send, self.is_waiting_for_turn = 1 << 30, True, False
+        self.origin = mock.Mock(v3_client=lambda _: client)
+        self.transport = mock.Mock()
+        self.window = 1 << 30
+        self.can_send = True
+        self.is_waiting_for_turn = False
         server.flush_soon(self)
 
     def flush(self):
@@ -35,7 +40,8 @@ class Sender:
 
 @pytest.mark.parametrize("pieces_count", [1, 20])
 def test_many_connections_get_no_more_than_one_of_another_client(pieces_count):
-    loop, sent = Loop(), []
+    loop = Loop()
+    sent = []
     server = GrpcServer(mock.Mock(), None, loop)
     for _ in range(2):
         sent.clear()
@@ -51,9 +57,11 @@ def test_many_connections_get_no_more_than_one_of_another_client(pieces_count):
 
 @pytest.mark.parametrize("pieces_count", [0, 1])
 def test_a_failed_write_closes_only_its_connection(pieces_count):
-    loop, sent = Loop(), []
+    loop = Loop()
+    sent = []
     server = GrpcServer(mock.Mock(), None, loop)
-    broken, other = Sender(server, sent, "broken", pieces_count), Sender(server, sent, "a", 1)
+    broken = Sender(server, sent, "broken", pieces_count)
+    other = Sender(server, sent, "a", 1)
     loop.turn()
     assert (broken.transport.abort.called, other.transport.abort.called) == (True, False)
     assert sent == ["a"]

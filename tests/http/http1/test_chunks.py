@@ -9,7 +9,9 @@ from etcdpy.http.http1.chunks import LINE_BYTES_MAX, ChunkReader
 
 def feed_all(data: bytes, portion: int) -> tuple[ChunkReader, bytes, bytes]:
     """Return the reader, the body, and what was left over."""
-    reader, body, left = ChunkReader(), b"", b""
+    reader = ChunkReader()
+    body = b""
+    left = b""
     for position in range(0, len(data), portion):
         part = data[position : position + portion]
         if reader.is_done:

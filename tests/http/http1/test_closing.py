@@ -97,7 +97,8 @@ def test_a_stalled_upload_that_others_wait_for_is_told_why_it_is_rejected() -> N
     head = b"PUT /v2/raw/a HTTP/1.1\r\nHost: x\r\nContent-Length: 900000\r\n\r\n"
 
     async def main() -> None:
-        stalled, waiting = await connect(LimitCounts()), RecordingTransport()
+        stalled = await connect(LimitCounts())
+        waiting = RecordingTransport()
         server = stalled.protocol.server
         server.large_requests = LargeRequests(server.loop, 1_600_000)
         waiting.protocol = Connection(server, CLEARTEXT, HeadReader(is_muxed=False))

@@ -248,7 +248,8 @@ def test_an_invalid_body_during_a_watch_closes_the_connection(
     query: bytes,
 ) -> None:
     async def main() -> None:
-        backend, transport = TreeBackend(), Transport()
+        backend = TreeBackend()
+        transport = Transport()
         server, connection = await connect_socketless(backend, transport)
         watch = request(b"GET", b"/v2/keys/k" + query, CHUNKED, is_last=False)
         connection.data_received(watch + b"5\r\nhello\r\n")
@@ -272,7 +273,8 @@ def test_an_invalid_body_during_a_watch_closes_the_connection(
 
 def test_an_invalid_body_during_a_large_listing_closes_the_connection() -> None:
     async def main() -> None:
-        backend, transport = TreeBackend(), Transport(full_bytes=1)
+        backend = TreeBackend()
+        transport = Transport(full_bytes=1)
         for number in range(INLINE_LISTING_NODES_MAX + 1):
             writes.set_(backend.tree, b"/1/d/%d" % number, value=b"v", now_ns=0)
         server, connection = await connect_socketless(backend, transport)
@@ -295,7 +297,8 @@ def test_an_invalid_body_during_a_large_listing_closes_the_connection() -> None:
 
 def test_the_head_timeout_starts_only_when_reading_resumes() -> None:
     async def main() -> None:
-        backend, transport = TreeBackend(), Transport(full_bytes=3_000)
+        backend = TreeBackend()
+        transport = Transport(full_bytes=3_000)
         limits = Limits(head_timeout_s=60.0, send_timeout_s=None)
         server, connection = await connect_socketless(backend, transport, limits)
         set_key(backend, b"v" * 1_500)
@@ -323,7 +326,8 @@ def test_the_head_timeout_starts_only_when_reading_resumes() -> None:
 
 def test_backpressure_lets_the_current_body_be_read_but_not_the_next_one() -> None:
     async def main() -> None:
-        backend, transport = TreeBackend(), Transport(full_bytes=1)
+        backend = TreeBackend()
+        transport = Transport(full_bytes=1)
         server, connection = await connect_socketless(
             backend, transport, Limits(body_timeout_s=60.0, send_timeout_s=None)
         )
@@ -356,7 +360,8 @@ def test_the_head_timeout_of_a_pipelined_request_starts_after_the_previous_respo
     is_ended: bool,
 ) -> None:
     async def main() -> None:
-        backend, transport = TreeBackend(), Transport()
+        backend = TreeBackend()
+        transport = Transport()
         limits = Limits(head_timeout_s=60.0, send_timeout_s=None)
         server, connection = await connect_socketless(backend, transport, limits)
         connection.data_received(WATCH + WATCH[:9])
@@ -408,7 +413,8 @@ def test_a_graceful_close_waits_for_the_pending_response(
     pending: bytes,
 ) -> None:
     async def main() -> None:
-        backend, transport = TreeBackend(), Transport()
+        backend = TreeBackend()
+        transport = Transport()
         server, connection = await connect_socketless(backend, transport)
         connection.data_received(pending)
         connection.close_gracefully()
@@ -426,7 +432,8 @@ def test_a_graceful_close_waits_for_the_pending_response(
 
 def test_a_stream_behind_unread_responses_stays_within_its_buffer_limit() -> None:
     async def main() -> None:
-        backend, transport = TreeBackend(), Transport(full_bytes=BUFFERED_BYTES_MAX // 2)
+        backend = TreeBackend()
+        transport = Transport(full_bytes=BUFFERED_BYTES_MAX // 2)
         server, connection = await connect_socketless(backend, transport)
         value = b"v" * 1000
         set_key(backend, value)

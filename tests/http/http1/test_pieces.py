@@ -73,7 +73,8 @@ def both() -> Iterator[list[ServerThread]]:
 
 def draw_request(rng: random.Random) -> bytes:
     target = b"/v2/keys" + rng.choice(KEYS) + rng.choice(QUERIES)
-    method, headers = rng.choice(METHODS), rng.choice(HEADERS)
+    method = rng.choice(METHODS)
+    headers = rng.choice(HEADERS)
     if method in (b"PUT", b"POST"):
         form = rng.choice(FORMS)
         if method == b"PUT":
@@ -112,7 +113,8 @@ def test_split_requests_get_the_same_responses_as_whole_ones(
     for number in range(STREAMS):
         stream = draw_stream(rng)
         cuts = sorted(rng.randrange(len(stream) + 1) for _ in range(rng.randrange(4)))
-        whole, pieces = send_in_pieces(both[0], stream, []), send_in_pieces(both[1], stream, cuts)
+        whole = send_in_pieces(both[0], stream, [])
+        pieces = send_in_pieces(both[1], stream, cuts)
         assert pieces == whole, f"seed {seed}, stream {number}: {stream!r} cut at {cuts}"
     trees = [server.call(server.backend.tree.digest) for server in both]
     assert trees[0] == trees[1]

@@ -56,7 +56,8 @@ def receive(data: bytes, portion: int) -> list[Event]:
 @example([GET, PUT, CHUNKED, ODD, BAD, GET], 1)
 def test_splitting_the_input_changes_nothing(pieces: list[bytes], portion: int) -> None:
     data = b"".join(pieces)
-    in_portions, at_once = receive(data, portion), receive(data, max(1, len(data)))
+    in_portions = receive(data, portion)
+    at_once = receive(data, max(1, len(data)))
     assert [comparable(event) for event in in_portions] == [comparable(event) for event in at_once]
 
 
@@ -134,7 +135,8 @@ def test_stray_line_ends_are_skipped_after_a_post_only() -> None:
 
 
 def test_the_last_read_of_a_long_body_is_not_kept() -> None:
-    receiver, data = new_receiver(), put(b"/a", bytes(300_000), is_last=False)
+    receiver = new_receiver()
+    data = put(b"/a", bytes(300_000), is_last=False)
     for part in (data[:1000], last := data[1000:]):
         receiver.feed(part)
         drain(receiver)

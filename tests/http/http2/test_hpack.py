@@ -23,7 +23,8 @@ def text_of(rng: random.Random) -> bytes:
 def test_we_decode_what_the_library_encodes() -> None:
     rng = random.Random(7)
     for _ in range(8):
-        encoder, reader = hpack.Encoder(), HpackDecoder()
+        encoder = hpack.Encoder()
+        reader = HpackDecoder()
         for _ in range(40):
             fields = [(rng.choice(NAMES), text_of(rng)) for _ in range(rng.randrange(9))]
             if rng.random() < 0.1:

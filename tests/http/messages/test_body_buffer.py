@@ -51,7 +51,8 @@ def claim_receiving(memory, size):
 )
 def test_a_body_claims_the_most_that_it_can_need(size, part, claimed):
     async def run():
-        memory, body = new_memory(), Body(size, lambda: None)
+        memory = new_memory()
+        body = Body(size, lambda: None)
         body.feed(part)
         claiming = asyncio.create_task(body.claim(memory, "client", LIMIT, pytest.fail))
         await settle()
@@ -68,7 +69,8 @@ def test_a_body_claims_the_most_that_it_can_need(size, part, claimed):
 @pytest.mark.parametrize("end", ["turn", "arrival", "disconnection"])
 def test_a_waiting_body_buffers_little(end):
     async def run():
-        memory, changes = new_memory(), []
+        memory = new_memory()
+        changes = []
         earlier = claim_receiving(memory, memory.receiving.bytes_max)
         body = Body(LIMIT, lambda: changes.append(body.is_held))
         claiming = asyncio.create_task(body.claim(memory, "client", LIMIT, pytest.fail))
@@ -117,8 +119,10 @@ def test_a_complete_body_waits_for_the_memory_to_serve_it():
 @pytest.mark.parametrize("is_silent", [True, False])
 def test_only_a_silent_body_is_rejected_while_others_wait(is_silent):
     async def run():
-        loop, rejected = Loop(), []
-        memory, body = LargeRequests(loop, 8 * SMALL), Body(LIMIT, lambda: None)
+        loop = Loop()
+        rejected = []
+        memory = LargeRequests(loop, 8 * SMALL)
+        body = Body(LIMIT, lambda: None)
         await body.claim(memory, "client", LIMIT, lambda: rejected.append(body.abort(b"reset")))
         other = claim_receiving(memory, LIMIT)
         loop.turn()
@@ -144,7 +148,8 @@ def test_chunked_bodies_wait_if_they_outgrow_their_claims_unless_too_many_do(
 ):
     async def run():
         memory = LargeRequests(asyncio.get_running_loop(), 42 * UNKNOWN_BYTES)  # as with 1 GiB
-        part, outcomes = bytes(UNKNOWN_BYTES // 4), []
+        part = bytes(UNKNOWN_BYTES // 4)
+        outcomes = []
         left = {Body(CHUNKED, lambda: None): parts for _ in range(count)}
         arrived = dict.fromkeys(left, 0)
 

@@ -14,7 +14,8 @@ SIZES = [100, SMALL_BYTES_MAX - 5, SMALL_BYTES_MAX - 4, SIZE, SIZE, 4 * SIZE]
 @pytest.mark.parametrize("seed", range(3))
 def test_memory_stays_bounded_and_every_request_ends(seed, throttle_bytes, monkeypatch):
     monkeypatch.setattr("etcdpy.http.grpc.admission.CONNECTION_BYTES_MAX", throttle_bytes)
-    source, server = random.Random(seed), Server()
+    source = random.Random(seed)
+    server = Server()
     memory = server.memory
     for _ in range(8):
         server.connect(source.choice("ab"))

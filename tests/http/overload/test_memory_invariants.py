@@ -27,7 +27,8 @@ def run_all(due):
 def draw_phases(chance, adding, others):
     """Yield each step with a client and a connection. Bursts alternate with calm periods."""
     for _ in range(40):
-        clients, weight = chance.choices(CLIENTS, k=4), chance.choice((1, 5, 9))
+        clients = chance.choices(CLIENTS, k=4)
+        weight = chance.choice((1, 5, 9))
         for step in chance.choices([adding, *others], [weight, *others.values()], k=100):
             yield step, chance.choice(clients), chance.randrange(3)
 
@@ -36,9 +37,12 @@ class Response:
     """A `Holder`, with what the pool should know about its client."""
 
     def __init__(self, model, key, size):
-        self.model, self.key, self.size = model, key, size
+        self.model = model
+        self.key = key
+        self.size = size
         self.part = self.claim = self.stall = self.checked_stall = None
-        self.stalled_count, self.wave = 0, model.pool.check_count
+        self.stalled_count = 0
+        self.wave = model.pool.check_count
 
     def on_granted(self):
         assert self in self.model.list_firsts()
@@ -55,15 +59,20 @@ class Response:
 class Responses:
     """Knows which responses wait, and from which part of the pool the others were granted."""
 
-    SHARED, RESERVE, HALF = 192, 64, 128
+    SHARED = 192
+    RESERVE = 64
+    HALF = 128
 
     def __init__(self):
-        self.chance, self.due, self.timers = random.Random(1), [], []
+        self.chance = random.Random(1)
+        self.due = []
+        self.timers = []
         loop = SimpleNamespace(
             call_soon=self.due.append, call_later=lambda _, callback: self.timers.append(callback)
         )
         self.pool = Pool(loop, self.SHARED + self.RESERVE, Resets("response"))
-        self.waiting, self.granted = [], []
+        self.waiting = []
+        self.granted = []
 
     def count_used(self, part):
         return sum(one.size for one in self.granted if one.part == part)
@@ -130,7 +139,8 @@ class Responses:
     def wait(self, *_):
         self.iterate()
         for _ in range(self.chance.choices((1, 6, 16), (20, 6, 3))[0]):
-            is_full, kept = self.list_firsts(), []
+            is_full = self.list_firsts()
+            kept = []
             for one in self.granted:
                 is_stalled = one.stall is not None and one.stall == one.checked_stall
                 one.stalled_count = one.stalled_count + 1 if is_stalled else 0
@@ -162,9 +172,12 @@ def test_a_response_waits_only_for_memory_that_is_in_use_and_only_stalled_ones_a
 
 
 def test_clients_that_keep_a_pool_full_get_equal_amounts_of_memory():
-    chance, due, granted = random.Random(1), [], []
+    chance = random.Random(1)
+    due = []
+    granted = []
     pool = Pool(SimpleNamespace(call_soon=due.append, call_later=lambda *_: None), 3, None)
-    sizes, fairness = {"a": 3, "b": 10, "c": 40}, Fairness(40, 3)
+    sizes = {"a": 3, "b": 10, "c": 40}
+    fairness = Fairness(40, 3)
 
     def claim(client):
         holder = SimpleNamespace(on_granted=lambda: granted.append(one))
@@ -186,14 +199,17 @@ def test_clients_that_keep_a_pool_full_get_equal_amounts_of_memory():
 class Read(SimpleNamespace):
     """A `Reader`, which is equal only to itself."""
 
-    __eq__, __hash__ = object.__eq__, object.__hash__
+    __eq__ = object.__eq__
+    __hash__ = object.__hash__
 
 
 class Reads:
     """Large reads, each of which works, waits for a slot, or waits for its client."""
 
     def __init__(self):
-        self.chance, self.due, self.reads = random.Random(1), [], []
+        self.chance = random.Random(1)
+        self.due = []
+        self.reads = []
         self.slots = ReadSlots(SimpleNamespace(call_soon=self.due.append))
 
     def having(self, state):

@@ -84,7 +84,9 @@ class Client(Transport):
 
     def __init__(self, port: Port, host: str, *, is_http2: bool = True) -> None:
         super().__init__()
-        self._host, self._is_http2, self._stream = host, is_http2, -1
+        self._host = host
+        self._is_http2 = is_http2
+        self._stream = -1
         self.received = b""
         self.protocol: Any = port._make_connection(ConnectionInfo(True, is_http2))
         self.protocol.connection_made(self)
@@ -158,7 +160,8 @@ def test_users_behind_one_address_are_separate_clients(port):
     usage = Usage()
     usage.v3_users.lookup = lambda token: token
     port.set_usage(usage, None)
-    quiet, busy = Client(port, "10.0.0.1"), [Client(port, "10.0.0.1") for _ in range(100)]
+    quiet = Client(port, "10.0.0.1")
+    busy = [Client(port, "10.0.0.1") for _ in range(100)]
     for count in (1, 20):
         port.run()
         port.served.clear()

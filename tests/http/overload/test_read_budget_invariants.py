@@ -19,7 +19,8 @@ class Port:
     """Handles requests as a connection does: at once within the budget, or else in its turn."""
 
     def __init__(self):
-        self.now_s, self.due = 0.0, []
+        self.now_s = 0.0
+        self.due = []
         self.budget = ReadBudget(self.due.append, lambda: self.now_s)
         self.budget.cpu_clock = self.budget.clock
         self.queues = {client: deque() for client in COSTS_S}
@@ -44,7 +45,9 @@ class Port:
 
     def iterate(self):
         """Run the callbacks of one loop iteration."""
-        began_s, was_waiting, self.turns = self.now_s, self.list_waiting(), []
+        began_s = self.now_s
+        was_waiting = self.list_waiting()
+        self.turns = []
         assert len(self.due) <= 1
         if self.due:
             self.due.pop()()
@@ -62,7 +65,8 @@ class Port:
 
 
 def test_each_iteration_keeps_its_budget_and_waiting_clients_get_equal_time():
-    chance, port = random.Random(1), Port()
+    chance = random.Random(1)
+    port = Port()
     for _ in range(60):
         clients = chance.choices(list(COSTS_S), k=3)
         count_max = 1 if len(port.budget.waiting) > 50 else chance.choice((2, 12))
@@ -78,7 +82,8 @@ def test_each_iteration_keeps_its_budget_and_waiting_clients_get_equal_time():
 
 
 def test_backlogs_return_all_input_in_order_and_date_a_batch_by_its_last_input():
-    chance, port = random.Random(1), Port()
+    chance = random.Random(1)
+    port = Port()
     backlogs = {Backlog(port.budget): deque() for _ in range(3)}
     for step in range(5000):
         backlog, inputs = chance.choice(list(backlogs.items()))
@@ -89,13 +94,15 @@ def test_backlogs_return_all_input_in_order_and_date_a_batch_by_its_last_input()
             backlog.add(data)
             inputs.append((port.now_s, data))
         elif kind < 0.98:
-            rest, times_s = backlog.take(), []
+            rest = backlog.take()
+            times_s = []
             assert bool(rest) == bool(inputs)
             size = len(rest)
             while rest:
                 arrival_s, data = inputs.popleft()
                 assert rest.startswith(data)
-                rest, times_s = rest[len(data) :], [*times_s, arrival_s]
+                rest = rest[len(data) :]
+                times_s = [*times_s, arrival_s]
             if times_s:
                 assert backlog.arrival_s == times_s[-1]
                 assert size <= QUIET_BYTES_MAX or times_s[-1] - times_s[0] < 0.1

@@ -36,7 +36,8 @@ class FullTransport(asyncio.WriteTransport):
 
 def test_only_a_client_that_reads_nothing_is_disconnected() -> None:
     async def main() -> None:
-        transport, reached = FullTransport(1_000), LimitCounts()
+        transport = FullTransport(1_000)
+        reached = LimitCounts()
         watch = SendTimeout(asyncio.get_running_loop(), transport, A_MINUTE, reached)
         watch.start()
         watch.start()

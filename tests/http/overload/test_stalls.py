@@ -20,7 +20,8 @@ def test_reading_shows_before_the_transport_can_write_again() -> None:
         loop = asyncio.get_running_loop()
         transport, _ = await loop.connect_accepted_socket(asyncio.Protocol, accepted)
         transport.write(bytes(2_000_000))
-        buffered, before = transport.get_write_buffer_size(), count_unsent(transport)
+        buffered = transport.get_write_buffer_size()
+        before = count_unsent(transport)
         assert 0 < buffered < before
         while count_unsent(transport) == before:  # the event loop does not run meanwhile
             client.recv(4096)

@@ -11,7 +11,8 @@ class Caller:
     """Makes calls over a socket."""
 
     def __init__(self, sock: socket.socket, portion_bytes: int = 1 << 20) -> None:
-        self._sock, self._portion_bytes = sock, portion_bytes
+        self._sock = sock
+        self._portion_bytes = portion_bytes
         self._h2 = h2.connection.H2Connection()
         self._h2.initiate_connection()
 

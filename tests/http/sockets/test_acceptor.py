@@ -162,7 +162,8 @@ def test_an_unexpected_error_costs_one_connection_at_most() -> None:
             return super().accept()
 
     async def test() -> None:
-        reported, arrivals = [], []
+        reported = []
+        arrivals = []
         loop = asyncio.get_running_loop()
         loop.set_exception_handler(lambda _, context: reported.append(context["message"]))
 

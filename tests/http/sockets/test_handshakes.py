@@ -32,7 +32,8 @@ def test_a_handshake_passes_those_from_a_busy_address():
 
 def test_a_later_handshake_passes_a_wave_from_its_own_address():
     async def main():
-        queue, loop = HandshakeQueue(), asyncio.get_running_loop()
+        queue = HandshakeQueue()
+        loop = asyncio.get_running_loop()
         wave = [asyncio.create_task(queue.wait("10.0.0.1")) for _ in range(100)]
         await asyncio.sleep(0)
         loop.time = lambda: 1e6
@@ -45,7 +46,10 @@ def test_a_later_handshake_passes_a_wave_from_its_own_address():
 
 def test_the_limit_holds_however_the_handshakes_arrive():
     async def main():
-        queue, draw, started, tasks = HandshakeQueue(), random.Random(0), Counter(), []
+        queue = HandshakeQueue()
+        draw = random.Random(0)
+        started = Counter()
+        tasks = []
 
         async def shake():
             await queue.wait("10.0.0.1")

@@ -215,7 +215,8 @@ def _intermediates(right, wrong) -> Iterator[Case]:
     }
     for name, each in (accepted | rejected).items():
         yield Case(f"intermediate {name}", name in accepted, [leaf(each, ANY), each], [root])
-    middle, short = accepted["ordinary"], accepted["with path length 0"]
+    middle = accepted["ordinary"]
+    short = accepted["with path length 0"]
     yield Case("intermediate missing", False, [leaf(middle)])
     renamed = issue("renamed", root, CA, key=middle.key)
     yield Case("intermediate with another name", False, [leaf(middle), renamed])
@@ -270,7 +271,9 @@ def _roots(wrong) -> Iterator[Case]:
 
 
 def _constraints() -> Iterator[Case]:
-    dns, mail, uri = x509.DNSName, x509.RFC822Name, x509.UniformResourceIdentifier
+    dns = x509.DNSName
+    mail = x509.RFC822Name
+    uri = x509.UniformResourceIdentifier
     network = x509.IPAddress(ipaddress.ip_network("127.0.0.0/8"))
     permitted = [dns("a.test"), network, mail("a.test"), uri("a.test")]
     limits = x509.NameConstraints(permitted, [dns("no.a.test"), mail("eve@a.test")])

@@ -14,7 +14,10 @@ from etcdpy.http.tls.x509 import KeyUsage, parse_certificate
 NOW_S = 1_800_000_000
 KEYS = [Ed25519PrivateKey.from_private_bytes(bytes([number]) * 32) for number in range(6)]
 ED25519 = bytes.fromhex("300506032b6570")
-EMAIL, DNS, URI, IP = 0x81, 0x82, 0x86, 0x87
+EMAIL = 0x81
+DNS = 0x82
+URI = 0x86
+IP = 0x87
 DOMAINS = ["a.test", "x.a.test", "X.A.test", "y.x.a.test", "xa.test", "b.test", "*.a.test", "test"]
 ODD_DOMAINS = ["", ".", "*", "*.", "a.test.", "a..test", "a b.test", "a\0.a.test", "*.-a.test"]
 HOSTS = ["a.test", "x.A.test", "x.a.test.", "x.-a.test", "-x.a.test", "*.a.test", ".a.test", "."]
@@ -50,7 +53,8 @@ class Case(NamedTuple):
 
 def encode(tag: int, *parts: bytes) -> bytes:
     content = b"".join(parts)
-    size, width = len(content), (len(content).bit_length() + 7) // 8
+    size = len(content)
+    width = (len(content).bit_length() + 7) // 8
     length = bytes([size]) if size < 0x80 else bytes([0x80 | width]) + size.to_bytes(width)
     return bytes([tag]) + length + content
 
@@ -76,7 +80,8 @@ class Generator:
         path = [(random.randrange(4), random.randrange(6)) for _ in range(random.randint(2, 5))]
         links = list(zip(path, [*path[1:], path[-1]], strict=True))
         chain = [self._certificate(*link, is_ca=at > 0) for at, link in enumerate(links)]
-        presented, trusted = chain[:-1], [chain[-1]]
+        presented = chain[:-1]
+        trusted = [chain[-1]]
         while self._is_usual():  # a reissued or cross-signed CA
             subject, issuer = random.choice(links[1:])
             issuer = random.choice([issuer, issuer, random.choice(path)])
@@ -124,7 +129,8 @@ class Generator:
         return sequence(signed, ED25519, encode(3, b"\0", signer.sign(signed)))
 
     def _extensions(self, is_ca: bool) -> dict[str, bytes]:
-        random, found = self.random, {}
+        random = self.random
+        found = {}
 
         def count(tag: int) -> bytes:
             return encode(tag, bytes([random.randrange(4)])) * self._is_usual()
@@ -158,7 +164,8 @@ class Generator:
         return self.random.choice(ODD_DOMAINS if self._is_rare() else DOMAINS)
 
     def _name(self) -> bytes:
-        random, domain = self.random, self._domain()
+        random = self.random
+        domain = self._domain()
         kind = random.choice([DNS, DNS, DNS, IP, EMAIL, URI])
         if kind == IP:
             return encode(IP, ipaddress.ip_address(random.choice(ADDRESSES)).packed)
@@ -170,7 +177,8 @@ class Generator:
         return encode(kind, random.choice(forms[kind]).format(domain).encode())
 
     def _constraints(self) -> list[bytes]:
-        random, found = self.random, []
+        random = self.random
+        found = []
         for kind in random.choices([DNS, DNS, IP, EMAIL, URI], k=random.randint(1, 3)):
             network = ipaddress.ip_network(random.choice(NETWORKS))
             mask = network.netmask.packed[:: -1 if self._is_rare() else 1]

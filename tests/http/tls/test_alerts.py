@@ -15,7 +15,8 @@ from tests.harness.certificates import SERVER_AUTH, Authority, Pair, client_cont
 from tests.harness.deadlines import DEADLINE_S
 from tests.http.server import ServerThread
 
-OLD, NEW = ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3
+OLD = ssl.TLSVersion.TLSv1_2
+NEW = ssl.TLSVersion.TLSv1_3
 
 
 @pytest.fixture
@@ -57,7 +58,8 @@ def test_the_alert_names_the_cause(
     tmp_path = authority.directory
     if (implementation, case) == ("pyOpenSSL", "expired CA"):
         alert = ""  # detected after OpenSSL's handshake, and only OpenSSL can send alerts
-    server, eve = authority.issue("server", "server"), authority.issue("eve", "eve")
+    server = authority.issue("server", "server")
+    eve = authority.issue("eve", "eve")
     old = Authority(tmp_path, "old", issuer=authority, days=0)
     below = old.issue("below", "below")
     below.cert.write_bytes(below.cert.read_bytes() + old.path.read_bytes())

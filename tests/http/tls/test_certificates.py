@@ -96,7 +96,8 @@ def test_a_wildcard_in_a_peer_certificate_matches_any_depth() -> None:
 
 
 def test_of_several_common_names_the_last_counts(tmp_path: Path) -> None:
-    common, organization = NameOID.COMMON_NAME, NameOID.ORGANIZATION_NAME
+    common = NameOID.COMMON_NAME
+    organization = NameOID.ORGANIZATION_NAME
     subject = [(common, "root"), (organization, "o"), (common, "bob")]
     authority = Authority(tmp_path)
     named = authority.issue("a", subject=subject, dns=("d",), ips=("2001:DB8::1",), serial=0x0B05)

@@ -241,7 +241,8 @@ def test_only_revoked_certificates_are_rejected(
     is_der: bool,
     logged: pytest.LogCaptureFixture,
 ) -> None:
-    bob, eve = authority.issue("bob", "bob"), authority.issue("eve", "eve", serial=0x0B05AA)
+    bob = authority.issue("bob", "bob")
+    eve = authority.issue("eve", "eve", serial=0x0B05AA)
     crl = authority.revoke(tmp_path / "crl", eve.serial, is_der=is_der)
     tls = ServerTls(settings(pair, trusted_ca_file=authority.path, crl_file=crl))
     with ServerThread(tls=tls) as server:
@@ -376,7 +377,8 @@ def test_certificate_and_ca_are_replaced_without_a_restart(
         (tmp_path / "new").mkdir()
         other = Authority(tmp_path / "new")
         old_context = client_context(authority, bob)
-        fresh, newcomer = other.issue("server", "server"), other.issue("bob", "bob")
+        fresh = other.issue("server", "server")
+        newcomer = other.issue("bob", "bob")
         context = client_context(other, newcomer)
         replace(pair.cert, fresh.cert)
         # With only one of the two files replaced, the previous pair stays in use.

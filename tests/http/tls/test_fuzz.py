@@ -46,7 +46,8 @@ def makes_go_loop(case: Case) -> bool:
 
 
 def test_damaged_der_raises_only_our_own_errors(tmp_path: Path) -> None:
-    random, verdicts = Random(0), set()
+    random = Random(0)
+    verdicts = set()
     revoked = Authority(tmp_path).revoke(tmp_path / "crl", 1, 2**100, is_der=True).read_bytes()
     for number in range(40):
         case = Generator(f"der {number}").case()
@@ -78,16 +79,19 @@ def test_we_accept_the_same_chains_as_go(tmp_path: Path) -> None:
         pytest.skip("needs Go 1.26 or newer, such as conda-forge's go-nocgo")
     program = go.build(Path(__file__).with_name("verify.go"), tmp_path / "verify")
     seed = os.environ.get("ETCDPY_SEED") or secrets.token_hex(4)
-    counts, differences = Counter[bool](), {}
+    counts = Counter[bool]()
+    differences = {}
     with subprocess.Popen(program, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as it:
-        version, end_s = it.stdout.readline().strip(), time.monotonic() + SOAK_S
+        version = it.stdout.readline().strip()
+        end_s = time.monotonic() + SOAK_S
         while time.monotonic() < end_s:
             label = f"{seed} {counts.total()}"
             case = Generator(label).case()
             request = case._asdict() | {"now": NOW_S}
             line = json.dumps(request, default=lambda der: base64.b64encode(der).decode())
             print(line, file=it.stdin, flush=True)
-            ours, theirs = case.our_verdict(), it.stdout.readline().strip()
+            ours = case.our_verdict()
+            theirs = it.stdout.readline().strip()
             assert theirs, "the Go program has exited"
             counts[theirs == "ok"] += 1
             if (ours == "ok") != (theirs == "ok") and not (ours == "ok" and makes_go_loop(case)):

@@ -80,7 +80,9 @@ def test_a_session_without_a_client_certificate_is_resumed(files, version):
     tls = ServerTls(TlsSettings(str(files.server.cert), str(files.server.key)))
     for path in (files.server.cert, files.server.key):
         os.utime(path, (1, 1))
-    context, session, reused = files.context(), None, []
+    context = files.context()
+    session = None
+    reused = []
     context.maximum_version = version
     with ServerThread(tls=tls) as server:
         for _ in range(3):
@@ -103,7 +105,8 @@ def hello(files):
 
 def test_no_handshake_starts_for_a_client_that_has_left_the_queue(hello, tls, monkeypatch, caplog):
     caplog.set_level("DEBUG", "etcdpy.embed")
-    context, started = tls.context(), []
+    context = tls.context()
+    started = []
     monkeypatch.setattr(tls, "context", lambda: started.append(None) or context)
 
     def come_and_go():
@@ -131,7 +134,9 @@ def test_stopping_closes_the_connections_that_have_not_finished_their_handshake(
 
 
 def test_few_handshakes_start_in_one_iteration_of_the_loop(hello, tls, monkeypatch):
-    context, started, iteration = tls.context(), collections.Counter(), 0
+    context = tls.context()
+    started = collections.Counter()
+    iteration = 0
     monkeypatch.setattr(tls, "context", lambda: started.update([iteration]) or context)
 
     def count_iterations():

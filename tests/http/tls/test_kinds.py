@@ -98,7 +98,8 @@ def presenting(pair, protocol=ssl.PROTOCOL_TLS_CLIENT, version=ssl.TLSVersion.TL
 
 @pytest.fixture(scope="module", params=list(Kind))
 def member(request, clients, tmp_path_factory):
-    directory, tls = tmp_path_factory.mktemp("member"), presenting(clients.pairs[RECIPE])
+    directory = tmp_path_factory.mktemp("member")
+    tls = presenting(clients.pairs[RECIPE])
     flags = clients.flags()
     with SecureMember(request.param, directory, *flags, tls=tls, has_peer_tls=True) as made:
         yield made.start()

@@ -65,7 +65,8 @@ def test_no_request_is_sent_to_a_peer_that_fails_a_check(tmp_path, kind, is_prox
 
 
 def test_a_replaced_revocation_list_applies_to_the_next_connection(tmp_path):
-    files, crl = Files.make(tmp_path), tmp_path / "crl.pem"
+    files = Files.make(tmp_path)
+    crl = tmp_path / "crl.pem"
     _, tls = build_peer_tls(config_of(files, peer_crl_file=str(crl)))
     assert "no such file" in str(request(tls, files.server))
     files.authority.revoke(crl)
@@ -75,7 +76,8 @@ def test_a_replaced_revocation_list_applies_to_the_next_connection(tmp_path):
 
 
 def test_a_revoked_intermediate_revokes_the_certificates_under_it(tmp_path):
-    files, root = Files.make(tmp_path), issue("root", None, CA)
+    files = Files.make(tmp_path)
+    root = issue("root", None, CA)
     middle = issue("middle", root, CA)
     files.authority.path.write_text(root.pem)
     crl = files.authority.revoke(tmp_path / "crl.pem", middle.serial)
@@ -86,7 +88,8 @@ def test_a_revoked_intermediate_revokes_the_certificates_under_it(tmp_path):
 
 def test_no_check_is_dropped_if_the_optional_libraries_are_not_found(tmp_path, monkeypatch):
     monkeypatch.setattr(building, "find_spec", lambda _: None)
-    files, other = Files.make(tmp_path), Files.make(tmp_path / "other")
+    files = Files.make(tmp_path)
+    other = Files.make(tmp_path / "other")
     _, tls = build_peer_tls(config_of(files))
     assert request(tls, files.server) == 200
     assert "certificate" in str(request(tls, other.server))
@@ -95,7 +98,8 @@ def test_no_check_is_dropped_if_the_optional_libraries_are_not_found(tmp_path, m
 
 
 def test_a_proxy_verifies_the_client_urls_of_members(tmp_path):
-    files, other = Files.make(tmp_path), Files.make(tmp_path / "other")
+    files = Files.make(tmp_path)
+    other = Files.make(tmp_path / "other")
     tls = build_proxy_tls(config_of(files)).to_clients
     assert "unknown authority" in str(request(tls, other.server))
 

@@ -203,7 +203,8 @@ def test_a_key_of_another_type_does_not_match_the_certificate(tmp_path: Path, pa
 
 def test_a_ca_file_may_have_other_content(tmp_path: Path, pair: Pair) -> None:
     mixed = tmp_path / "mixed.pem"
-    authority, key = (tmp_path / "test-ca.pem").read_bytes(), pair.key.read_bytes()
+    authority = (tmp_path / "test-ca.pem").read_bytes()
+    key = pair.key.read_bytes()
     mixed.write_bytes(b"\xef\xbb\xbfours\r\n" + key + authority + b"-----BEGIN CERTIFICATE-----\n")
     settings = TlsSettings(str(pair.cert), str(pair.key), trusted_ca_file=str(mixed))
     assert len(ServerTls(settings).context().get_ca_certs()) == 1

@@ -76,7 +76,8 @@ def test_each_record_is_read_as_soon_as_it_is_whole(wire):
 @pytest.mark.parametrize("size", [1, RECORD_BYTES_MAX, RECORD_BYTES_MAX + 1, 1_000_000])
 def test_all_that_is_written_is_sent_at_once(wire, size):
     wire.shake_hands()
-    message, received = random.Random(0).randbytes(size), b""
+    message = random.Random(0).randbytes(size)
+    received = b""
     assert wire.session.write(memoryview(message)) == size
     while len(received) < size:
         received += wire.client.read(size)

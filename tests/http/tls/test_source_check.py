@@ -70,7 +70,8 @@ def peer(
         flags = [*files.flags(), *files.flags("peer-")]
         member = Peer(request.param, directory, *flags, tls=files.context(), has_peer_tls=True)
         with member:
-            member.names, member.files = names, files
+            member.names = names
+            member.files = files
             yield member.start()
 
 

@@ -34,7 +34,8 @@ CASES = [
 def served(request, tmp_path_factory):
     """A case, the URL of a member that presents it, and the file of its trusted certificates."""
     case, directory = request.param, tmp_path_factory.mktemp("served")
-    pair, trusted = case.write(directory), kinds.write_trusted(directory / "ca.pem", {"": case})
+    pair = case.write(directory)
+    trusted = kinds.write_trusted(directory / "ca.pem", {"": case})
     urls = "https://127.0.0.1:0"
     with etcdpy.Server(cert_file=pair.cert, key_file=pair.key, listen_client_urls=urls) as server:
         yield case, server.client_url.replace("127.0.0.1", "localhost"), str(trusted)

@@ -120,7 +120,8 @@ def address(request, files, echo, implementation, verifies_clients):
         echo.transport.abort()
         await asyncio.sleep(0)
 
-    loop, sock = request.param(), listen()
+    loop = request.param()
+    sock = listen()
     loop.set_exception_handler(lambda *_: echo.events.append("reported"))
     thread = threading.Thread(target=loop.run_forever)
     thread.start()
@@ -178,7 +179,8 @@ def test_data_before_close_notify_is_answered(client, echo):
 def test_a_request_arrives_although_its_client_left_before_the_session_ticket(
     files, address, echo, monkeypatch
 ):
-    has_left, receive = threading.Event(), transport.TlsTransport._receive_early
+    has_left = threading.Event()
+    receive = transport.TlsTransport._receive_early
 
     def receive_late(self, data):
         has_left.wait(DEADLINE_S)

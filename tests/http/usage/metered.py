@@ -28,7 +28,8 @@ class MeteredCaller(Caller):
     """A gRPC client at `HOST`, on virtual time."""
 
     def __init__(self, rate: int = 0, overrides: Mapping[Client, int] | None = None) -> None:
-        self.backend, self.usage = SmallBackend(), Usage(seed=0)
+        self.backend = SmallBackend()
+        self.usage = Usage(seed=0)
         self.backend.limits = self.backend.limits._replace(write_bytes=1 << 20)
         super().__init__(self.backend, origin=self.usage.origin_of((HOST, 1), ()))
         self.usage.v3_users.lookup = partial(peek_user, self.backend)

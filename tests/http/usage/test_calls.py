@@ -55,7 +55,8 @@ def test_watchers_and_their_events_are_counted_until_they_end() -> None:
 
 def test_the_bytes_of_keep_alives_are_counted_across_intervals() -> None:
     caller = MeteredCaller()
-    stream, sent_bytes = Stream(caller, "Lease/LeaseKeepAlive", rpc.LeaseKeepAliveResponse), 0
+    stream = Stream(caller, "Lease/LeaseKeepAlive", rpc.LeaseKeepAliveResponse)
+    sent_bytes = 0
     for _ in range(2):
         for _ in range(3):
             stream.send(rpc.LeaseKeepAliveRequest(ID=7))
@@ -141,8 +142,10 @@ def test_an_exempt_user_is_not_limited_with_its_address() -> None:
 
 
 def test_our_clients_back_off_and_repeat_even_a_write_on_the_same_member() -> None:
-    balancer, path = Balancer(["a", "b"]), "/etcdserverpb.KV/Put"
-    retry, response = CallRetry(balancer, path, b""), CallResult(Status(*LIMITED))
+    balancer = Balancer(["a", "b"])
+    path = "/etcdserverpb.KV/Put"
+    retry = CallRetry(balancer, path, b"")
+    response = CallResult(Status(*LIMITED))
     delays_s = [retry.retry_delay_s("a", response, 0.0) for _ in range(ATTEMPTS_MAX)]
     assert delays_s[:3] == [0.02, 0.04, 0.08]
     assert delays_s[-2:] == [0.5, None]

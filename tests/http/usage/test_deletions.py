@@ -31,7 +31,8 @@ def test_a_run_has_its_range_its_start_and_its_duration():
     log = Log()
     log.delete(b"/few/", LISTED_KEYS_MIN - 1)
     log.delete(b"/a/", 10, RUN_GAP_MS)
-    first_ms, last_ms = 1000 + RUN_GAP_MS, log.time_ms
+    first_ms = 1000 + RUN_GAP_MS
+    last_ms = log.time_ms
     (run,) = log.select(0, last_ms)
     assert run[:8] == (first_ms, "v3", "OneByOne", b"/a/0", b"/a/9\0", False, 10, 50)
     assert log.counts(last_ms) == log.counts(0, first_ms + 1) == [10]
@@ -52,7 +53,8 @@ def test_the_run_that_has_paused_longest_ends_if_there_are_too_many():
 
 
 def test_a_long_key_widens_the_range():
-    log, prefix = Log(), b"/a/".ljust(KEY_BYTES_MAX, b"x")
+    log = Log()
+    prefix = b"/a/".ljust(KEY_BYTES_MAX, b"x")
     log.delete(prefix, 10)
     assert log.select(0, 2000)[0][3:6] == (prefix, prefix[:-1] + b"y", True)
 

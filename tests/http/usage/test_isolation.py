@@ -55,7 +55,8 @@ def test_routes_outside_v2_check_passwords_only_within_the_rate_limit(
 ) -> None:
     settings = {"client_rate_limit": 1, "client_rate_burst": 3, "discovery_service": True}
     with Server(bcrypt_cost=4, **settings) as server:
-        audited, wrong = Audited(server.client_url, tmp_path), basic("root", "wrong")
+        audited = Audited(server.client_url, tmp_path)
+        wrong = basic("root", "wrong")
         audited.enable_v2_auth()
         wait_until(
             lambda: audited.send(method, path, None, wrong)[0] == 429, DEADLINE_S, "a rejection"

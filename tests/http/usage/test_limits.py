@@ -12,7 +12,8 @@ from etcdpy.http.usage.limits import BUCKETS_MAX, DELAY_S_MAX, DELAYED_MAX, Rate
 from etcdpy.server.settings.config import Config
 from tests.http.grpc.client import Loop
 
-A, B = Client("address", b"a"), Client("address", b"b")
+A = Client("address", b"a")
+B = Client("address", b"b")
 
 
 def make(

@@ -205,7 +205,8 @@ def test_the_python_client_writes_everything_once_despite_its_limit() -> None:
 
 def test_a_v2_client_that_disconnects_during_its_password_check_leaves_no_watcher() -> None:
     async def leave() -> int:
-        backend, usage = TreeBackend(), Usage()
+        backend = TreeBackend()
+        usage = Usage()
         enable_auth(backend, b"another header")
 
         async def accept(*_: object) -> bool:

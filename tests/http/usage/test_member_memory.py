@@ -19,7 +19,8 @@ pytestmark = [pytest.mark.soak, pytest.mark.timeout(1200)]
 
 #: Stated in docs/internals/http.md.
 BOUND_BYTES = 16 << 20
-PREFIX_COUNT, CLIENT_COUNT = 1_000_000, 200_000
+PREFIX_COUNT = 1_000_000
+CLIENT_COUNT = 200_000
 WARM_UP_COUNT = 5_000
 AT_ONCE = 32
 FIRST_ADDRESS = IPv4Address("127.16.0.1")

@@ -62,7 +62,8 @@ def test_each_resolution_counts_every_request_once_and_finds_a_burst():
 
 @pytest.mark.parametrize(("age_minutes", "step_s"), [(15, 10), (120, 60), (1440, 600)])
 def test_the_chosen_steps_cover_the_requested_period(age_minutes, step_s):
-    past, age_ms = Past(Table(), Table()), age_minutes * MINUTE_MS
+    past = Past(Table(), Table())
+    age_ms = age_minutes * MINUTE_MS
     assert choose_step_s(age_ms) == step_s
     for time_ms in range(START_MS, START_MS + age_ms + 1, step_s * 1000):
         past.add(interval_of([b"first"] if time_ms == START_MS else []), time_ms)
@@ -87,7 +88,8 @@ def test_the_longest_names_stay_within_the_stated_memory():
     times_ms += [*range(end_ms - 100 * 10_000, end_ms + 1, 10_000)]
     tracemalloc.start()
     try:
-        past, log = Past(Table(), Table()), DeletionLog()
+        past = Past(Table(), Table())
+        log = DeletionLog()
         for time_ms in sorted(set(times_ms)):
             count = ROWS_MAX if time_ms > end_ms - 80_000 else STEP_ROWS_MAX
             interval = interval_of(names(time_ms, count), 2**40)
@@ -118,7 +120,8 @@ def test_neither_small_deletions_nor_expiries_displace_a_large_one_for_a_day():
 
 
 def test_a_truncated_range_contains_the_whole_range():
-    log, stem = DeletionLog(), b"k" * 1000
+    log = DeletionLog()
+    stem = b"k" * 1000
     log.add(ANN, "v3", "DeleteRange", (stem + b"a", stem + b"z"), keys_count=2, revision=2)
     (found,) = log.select(0, 2**62)
     assert found.is_truncated

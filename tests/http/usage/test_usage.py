@@ -57,7 +57,9 @@ def test_a_prefix_has_two_segments_and_is_never_the_key(
 
 
 def test_a_loop_over_prefixes_is_estimated_and_a_quiet_client_stays_exact() -> None:
-    usage, busy, quiet = Usage(seed=1), Account(address("busy")), Account(address("quiet"))
+    usage = Usage(seed=1)
+    busy = Account(address("busy"))
+    quiet = Account(address("quiet"))
     for _ in range(WINDOW_TICKS):
         for step in range(8192):
             request(usage, busy, b"/one/" if step % 4 else b"/other/")
@@ -80,7 +82,8 @@ def test_a_loop_over_prefixes_is_estimated_and_a_quiet_client_stays_exact() -> N
 @pytest.mark.parametrize("seed", range(5))
 def test_deferred_samples_give_the_same_snapshots_as_immediate_ones(seed: int) -> None:
     random = Random(seed)
-    deferring, immediate = Usage(lambda: 0.0), Usage(lambda: 0.0)
+    deferring = Usage(lambda: 0.0)
+    immediate = Usage(lambda: 0.0)
     accounts = [(Account(address(name)), Account(address(name))) for name in "abc"]
     for _ in range(10):
         for _ in range(random.choice([0, 30, 400])):  # the last exceeds the room for requests
@@ -106,7 +109,9 @@ def test_deferred_samples_give_the_same_snapshots_as_immediate_ones(seed: int) -
 
 
 def test_no_prefix_is_looked_for_until_the_tick() -> None:
-    usage, account, found = Usage(), Account(address("a")), []
+    usage = Usage()
+    account = Account(address("a"))
+    found = []
     usage.add_serialized_sample(account, b"request", found.append, 1, False, 0, 0)
     assert found == []
     usage.tick(0)
@@ -139,7 +144,8 @@ def test_a_request_leaves_the_snapshot_after_the_window_but_a_watcher_stays() ->
 
 
 def test_a_key_with_its_share_of_the_load_is_kept_even_if_it_comes_last() -> None:
-    table, late = Table(), address("late")
+    table = Table()
+    late = address("late")
     for number in range(ROWS_MAX):
         table.get_row(address(f"early {number}")).requests += 20
     for number in range(60_000):
@@ -152,7 +158,8 @@ def test_a_key_with_its_share_of_the_load_is_kept_even_if_it_comes_last() -> Non
 
 def size_of(root: object) -> int:
     """Return the memory of all objects that `root` refers to, except code."""
-    sizes, found = {}, [root]
+    sizes = {}
+    found = [root]
     while found:
         each = found.pop()
         if id(each) not in sizes and not callable(each):
@@ -164,7 +171,8 @@ def size_of(root: object) -> int:
 def flood(count: int) -> int:
     """Send requests from `count` clients to as many prefixes; return the memory used."""
     peak_bytes = 0
-    usage, hammer = Usage(seed=3), Account(address("hammer"))
+    usage = Usage(seed=3)
+    hammer = Account(address("hammer"))
     usage.v2_users.lookup = usage.v3_users.lookup = lambda token: token[:300]
     for _ in range(50):
         usage.open_watch(hammer.client, Prefix("v3", b"/hot/"))
@@ -197,7 +205,8 @@ def test_distinct_clients_and_prefixes_neither_fill_memory_nor_hide_the_busiest(
 
 
 def test_the_history_has_one_entry_per_second_even_if_the_clock_is_set_back() -> None:
-    usage, account = Usage(), Account(address("a"))
+    usage = Usage()
+    account = Account(address("a"))
     for wall_ms in range(0, 400_000, 500):
         request(usage, account, b"")
         usage.tick(wall_ms + 7)
@@ -209,7 +218,8 @@ def test_the_history_has_one_entry_per_second_even_if_the_clock_is_set_back() ->
 
 
 def test_quantiles_are_within_a_tenth() -> None:
-    random, histogram = Random(0), dict[int, int]()
+    random = Random(0)
+    histogram = dict[int, int]()
     times_ns = sorted(int(random.lognormvariate(14, 1)) for _ in range(2000))
     for took_ns in times_ns:
         latencies.observe(histogram, took_ns)

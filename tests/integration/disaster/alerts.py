@@ -41,5 +41,6 @@ def _holds(condition: str, before: Scrape, now: Scrape) -> bool:
                 by_label.setdefault(series[1], []).append(value - base)
     group = {"max": max, "sum": sum}.get(match["group"])
     values = [one for part in by_label.values() for one in ([group(part)] if group else part)]
-    compare, limit = _COMPARISONS[match["comparison"]], int(match["limit"])
+    compare = _COMPARISONS[match["comparison"]]
+    limit = int(match["limit"])
     return any(compare(time.time() - one if match["age"] else one, limit) for one in values)

@@ -46,7 +46,8 @@ class Api:
 
     def call(self, method: str, request: Message) -> Any:
         """Make the v3 call `Service/Method` and return its response. Raises: RequestError."""
-        path, message = f"/etcdserverpb.{method}", request.SerializeToString()
+        path = f"/etcdserverpb.{method}"
+        message = request.SerializeToString()
         result = self.grpc.call(path, message, timeout_s=self._deadline_s)
         if not result.status.is_ok:
             self.move()

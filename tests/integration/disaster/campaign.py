@@ -58,7 +58,9 @@ class Campaign:
 
     def __init__(self, directory: Path, s3: SeaweedFS, flags: list[str], label: str) -> None:
         """`flags` are the members' backup flags, and `label` seeds all random choices."""
-        self._random, self._label, self._s3 = random.Random(label), label, s3
+        self._random = random.Random(label)
+        self._label = label
+        self._s3 = s3
         count = self._random.choice([40, 150, 600])
         options = (
             *FAST,
@@ -79,7 +81,8 @@ class Campaign:
 
     def run(self, duration_s: float) -> Disaster:
         """Begin with S3 outages, inject faults for `duration_s` more, and destroy all disks."""
-        cluster, history = self.cluster.start(), History()
+        cluster = self.cluster.start()
+        history = History()
         urls = cluster.client_urls
         for member in cluster.members:
             wait_for_engine_level(member)
@@ -92,7 +95,8 @@ class Campaign:
                     for number in range(WRITER_COUNT):
                         clients.enter_context(Writer(urls, history, f"{self._label}/{number}"))
                     self._interrupt_s3()
-                    reachable_s, end_s = time.time(), time.monotonic() + duration_s
+                    reachable_s = time.time()
+                    end_s = time.monotonic() + duration_s
                     while time.monotonic() < end_s:
                         self._strike()
                 # The recorder needs milliseconds, which gives the shipper no time to finish.

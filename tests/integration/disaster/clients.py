@@ -78,7 +78,8 @@ class Writer(Client):
         self._put(self._key(), self._value(), lease)
 
     def _delete(self) -> None:
-        key, sent_s = self._key(), time.time()
+        key = self._key()
+        sent_s = time.time()
         end = self._random.choice([b"", key[:-1] + b":"])
         request = rpc.DeleteRangeRequest(key=key, range_end=end, prev_kv=True)
         done = self._api.call("KV/DeleteRange", request)

@@ -48,7 +48,8 @@ class Ledger(Client):
             "v2 key": self._create_node,
         }
         (kind,) = self._random.choices(list(creators), (3, 2, 2, 0.3, 6))
-        number, self._has_retried = len(self._history.steps) + 1, False
+        number = len(self._history.steps) + 1
+        self._has_retried = False
         names = [name for name in self._changeable if name[0] == kind]
         if self._random.randrange(OBJECT_COUNT) < len(names):
             name = self._random.choice(names)
@@ -65,7 +66,8 @@ class Ledger(Client):
 
     def _settle(self, attempt: Callable[[], _T], applied: str | None = None) -> _T | None:
         """Repeat `attempt` until it succeeds, or its error has the text `applied`."""
-        end_s, is_retry = time.monotonic() + SETTLE_DEADLINE_S, False
+        end_s = time.monotonic() + SETTLE_DEADLINE_S
+        is_retry = False
         while True:
             try:
                 return attempt()

@@ -113,7 +113,8 @@ class Restores:
             member.wait_ready()
             with contextlib.closing(Api([member.client_url])) as api:
                 # Short leases expire soon after the start, so the keys are read in the past.
-                keys, objects = api.keys(bumped), api.objects()
+                keys = api.keys(bumped)
+                objects = api.objects()
                 _check_lease(api, keys, objects)
                 _check_passwords(api, objects)
         shutil.rmtree(self._directory)

@@ -26,14 +26,16 @@ from tests.integration.disaster.restores import MISSING_S_MAX, Restores, draw_re
 FAULTS_S = 120.0
 #: The longest that one round may take after the time is up.
 ROUND_DEADLINE_S = scaled(1800)
-REVISION_COUNT, TIME_COUNT = 20, 4
+REVISION_COUNT = 20
+TIME_COUNT = 4
 
 
 def run_round(directory: Path, label: str) -> str:
     """Run a campaign, check its backup and return the statistics."""
     source = random.Random(label)
     with SeaweedFS(directory / "s3") as s3:
-        url, key = s3.url("cluster"), key_flag(directory)
+        url = s3.url("cluster")
+        key = key_flag(directory)
         campaign = Campaign(directory / "cluster", s3, [f"--backup-url={url}", key], label)
         with campaign.cluster as cluster:
             disaster = campaign.run(min(max(SOAK_S, 2 * MISSING_S_MAX), FAULTS_S))
@@ -53,7 +55,8 @@ def run_round(directory: Path, label: str) -> str:
     assert (len(old), len(new), old & new) == (1, 1, set()), "each cluster has its own timeline"
     checkpoint_count = sum(f"/{CHECKPOINTS}/" in name for name in before)
     assert checkpoint_count > 1, "the restores never used a later checkpoint"
-    history, durations_s = disaster.history, restores.durations_s
+    history = disaster.history
+    durations_s = restores.durations_s
     return (
         f"faults: {', '.join(f'{n} {name}' for name, n in sorted(disaster.counts.items()))}\n"
         f"{history.revision} revisions, {len(history.writes)} acknowledged v3 writes, "
@@ -82,7 +85,9 @@ def test_restores_after_the_loss_of_all_disks_equal_the_recorded_history(
     tmp_path: Path, record_property: Callable[[str, object], None]
 ) -> None:
     """Run the rounds `SEED.0`, `SEED.1`, ... until the time is up, or the one that SEED names."""
-    seed, reports, end_s = draw_seed(), [], time.monotonic() + SOAK_S
+    seed = draw_seed()
+    reports = []
+    end_s = time.monotonic() + SOAK_S
     for number in itertools.count():
         label = seed if "." in seed else f"{seed}.{number}"
         with reporting_seed(label):

@@ -34,7 +34,9 @@ class Round:
     """Three members that ship to a directory, and check it several times a second."""
 
     def __init__(self, directory: Path, cluster: Cluster, backup: Backup, seed: str) -> None:
-        self._aside, self._cluster, self._backup = directory / "aside", cluster, backup
+        self._aside = directory / "aside"
+        self._cluster = cluster
+        self._backup = backup
         self._random = Random(seed)
         self.counts: Counter[str] = Counter()
 
@@ -47,7 +49,8 @@ class Round:
         if self._random.random() < 0.5:
             self._write()
         # A check that began after the fault has either passed or found it.
-        now_s, alerts = time.time(), set[str]()
+        now_s = time.time()
+        alerts = set[str]()
 
         def is_checked() -> bool:
             is_verified = self._verified_s() > now_s
@@ -81,7 +84,8 @@ class Round:
         return False
 
     def _inject(self, fault: str) -> None:
-        leader, random = self._cluster.leader(), self._random
+        leader = self._cluster.leader()
+        random = self._random
         timeline = self._backup.path / self._backup.archive.list_timelines()[-1]
         if fault == "leader":
             leader.kill()
@@ -114,7 +118,8 @@ def _modified_s(path: Path) -> float:
 @pytest.mark.soak
 @pytest.mark.timeout(SOAK_S + 600)
 def test_after_each_fault_an_alert_fires_or_the_newest_state_restores(tmp_path: Path) -> None:
-    seed, end_s = draw_seed(), time.monotonic() + SOAK_S
+    seed = draw_seed()
+    end_s = time.monotonic() + SOAK_S
     key_flag(tmp_path)
     backup = Backup(tmp_path / "backup", tmp_path / "backup.key")
     with (

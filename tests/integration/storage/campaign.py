@@ -145,7 +145,8 @@ class Round:
 
     def run(self) -> Tally:
         """Inject the faults while clients use the cluster, then check the history."""
-        began_s, plan = time.monotonic(), self._plan
+        began_s = time.monotonic()
+        plan = self._plan
         with closing(RobustClients(self._targets, plan.label, PACE_S, plan.traffic)) as clients:
             wait_until(clients.acknowledged_count, DEADLINE_S, "v3 is served")
             for strike in plan.strikes:
@@ -174,7 +175,8 @@ class Round:
             self._rewritten_bytes[member.pid] = metrics(member.client_url)[REWRITTEN, ""]
 
     def _await_writes(self, clients: RobustClients) -> None:
-        history, wanted = clients.history, clients.workload.head + 5
+        history = clients.history
+        wanted = clients.workload.head + 5
 
         def has_advanced() -> bool:
             self._nemesis.check_alive()

@@ -12,7 +12,9 @@ from tests.robustness.writes import Writes
 
 #: The keys in the first folder are overwritten all the time. The others outlive their neighbours
 #: in a version file, so that the file has to be rewritten before it can be deleted.
-FOLDER_COUNT, FOLDER_KEYS, HOT_SHARE = 24, 4, 0.7
+FOLDER_COUNT = 24
+FOLDER_KEYS = 4
+HOT_SHARE = 0.7
 #: Ranges of value sizes, and their weights. Versions of up to 512 bytes stay in memory.
 SIZES_BYTES = {
     (0, 0): 1.0,
@@ -47,7 +49,8 @@ class StorageWrites(Writes):
     def _draw(self, random: Random) -> Request:
         folder = self.folders[0] if random.random() < HOT_SHARE else random.choice(self.folders)
         self.keys = [folder + b"%d" % number for number in range(FOLDER_KEYS)]
-        key, choice = random.choice(self.keys), random.random()
+        key = random.choice(self.keys)
+        choice = random.random()
         if choice < 0.1:
             return rpc.PutRequest(key=key, ignore_value=True, prev_kv=True)
         if choice < 0.3 and key in self.recent:

@@ -22,7 +22,8 @@ from tests.integration.storage.clients import draw_value
 from tests.integration.storage.served import DEADLINE_S, READERS, NoResponseError, Served, call
 
 FILE_BYTES = 128 << 10
-KEY_COUNT, VALUE_BYTES_MAX = 20, 20_000
+KEY_COUNT = 20
+VALUE_BYTES_MAX = 20_000
 
 
 class Damage(StrEnum):
@@ -103,7 +104,8 @@ def write_history(member: Member, source: random.Random, count: int) -> int:
 
 def check_exit(member: Member, path: Path) -> None:
     """Assert that the member exits with 1, and that its log names `path` and has no traceback."""
-    code, log = member.wait_exit(DEADLINE_S), member.log_text()
+    code = member.wait_exit(DEADLINE_S)
+    log = member.log_text()
     assert code == 1, log
     assert TRACEBACK not in log, log
     fatal_line = [line for line in log.splitlines() if " C | " in line or " W | " in line]

@@ -25,7 +25,8 @@ class Filler:
         self._trigger = member.directory / "trigger"
         self._mark = member.directory / "filled"
         self._disk = disk
-        arguments, constants = member.arguments, member.constants
+        arguments = member.arguments
+        constants = member.constants
         member.constants = {}  # only a member forked from a template accepts them
 
         def with_filler() -> list[str]:
@@ -64,7 +65,8 @@ def _fill(ballast: Path) -> None:
 
 
 def _install(trigger: Path, mark: Path, ballast: Path) -> None:
-    lock, seen = threading.Lock(), []
+    lock = threading.Lock()
+    seen = []
 
     def before(path: str) -> None:
         with lock, suppress(FileNotFoundError):

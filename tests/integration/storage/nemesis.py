@@ -107,7 +107,8 @@ class StorageNemesis:
                 return set(member.data_dir.rglob(pattern))
             return set()
 
-        before, end_s = listing(), time.monotonic() + limit_s
+        before = listing()
+        end_s = time.monotonic() + limit_s
         while listing() == before and time.monotonic() < end_s:
             time.sleep(POLL_S)
         time.sleep(self._random.choice([0.0, 0.0, 0.01, 0.05]))

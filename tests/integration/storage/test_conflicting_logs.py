@@ -152,7 +152,8 @@ def test_a_conflicting_member_with_a_higher_term_does_not_win(tmp_path: Path) ->
 
 
 def test_a_member_restored_from_another_backup_withdraws(tmp_path: Path) -> None:
-    older, newer = tmp_path / "older.db", tmp_path / "newer.db"
+    older = tmp_path / "older.db"
+    newer = tmp_path / "newer.db"
     with Member(Kind.ETCDPY, tmp_path / "source") as source:
         for backup in (older, newer):
             put(source.start(), [backup.stem])

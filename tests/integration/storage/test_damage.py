@@ -77,7 +77,8 @@ def original(tmp_path_factory: pytest.TempPathFactory) -> Original:
         member.wait_for_log("saved snapshot at index", deadline_s=DEADLINE_S)
         member.request("PUT", "/v2/keys/v2", {"value": "also"}, DEADLINE_S)
         put(member, b"last", b"record")
-        served, contents = Served.read(member), Contents.read(member)
+        served = Served.read(member)
+        contents = Contents.read(member)
         member.stop()
     return Original(member, shutil.copytree(member.data_dir, directory / "copy"), served, contents)
 

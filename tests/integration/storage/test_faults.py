@@ -64,7 +64,9 @@ def test_a_long_campaign_of_storage_faults_loses_nothing(
     tmp_path: Path, record_property: Callable[[str, object], None]
 ) -> None:
     """Run the rounds `SEED.0`, `SEED.1`, ... until the time is up, or the one that SEED names."""
-    seed, tally, end_s = draw_seed(), Tally(), time.monotonic() + SOAK_S
+    seed = draw_seed()
+    tally = Tally()
+    end_s = time.monotonic() + SOAK_S
     for number in itertools.count():
         label = seed if "." in seed else f"{seed}.{number}"
         with reporting_seed(label):

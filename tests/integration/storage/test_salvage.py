@@ -196,7 +196,8 @@ def test_the_corrupt_alarm_ends_once_the_member_that_differs_is_replaced(tmp_pat
 @pytest.mark.soak
 def test_a_follower_that_has_installed_a_snapshot_can_be_salvaged(tmp_path: Path) -> None:
     with Cluster(Kind.ETCDPY, tmp_path, 3, *storage_options(30, 0), steady=True) as cluster:
-        leader, source = cluster.start(DEADLINE_S).leader(DEADLINE_S), random.Random(1)
+        leader = cluster.start(DEADLINE_S).leader(DEADLINE_S)
+        source = random.Random(1)
         follower = cluster.followers()[0]
         write_history(leader, source, 10)
         follower.kill()

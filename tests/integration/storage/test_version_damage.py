@@ -69,12 +69,14 @@ def original(tmp_path_factory: pytest.TempPathFactory) -> Original:
             put(source, key, value)
         source.stop()
     with restore(salvage(source.data_dir, directory / "saved.db")) as restored:
-        name, data_dir = restored.name, restored.data_dir
+        name = restored.name
+        data_dir = restored.data_dir
     with Member(Kind.ETCDPY, directory, *OPTIONS, name=name, data_dir=data_dir) as member:
         set_file_bytes(member, FILE_BYTES)
         write_history(member.start(DEADLINE_S), random.Random(1), 2 * SNAPSHOT_COUNT + 20)
         member.wait_for_log(SAVED, 2, DEADLINE_S)
-        served, contents = Served.read(member), Contents.read(member)
+        served = Served.read(member)
+        contents = Contents.read(member)
         member.stop()
     return Original(member, shutil.copytree(data_dir, directory / "copy"), served, contents)
 

@@ -23,7 +23,8 @@ from tests.integration.undo.shell import Shell
 
 
 def main() -> int:
-    options, began_s = _parse_arguments(), time.monotonic()
+    options = _parse_arguments()
+    began_s = time.monotonic()
     with ProcessPoolExecutor(options.processes) as pool:
         shares = pool.map(partial(_run_share, options), range(options.processes))
         results = [result for share in shares for result in share]
@@ -54,7 +55,8 @@ def _parse_arguments() -> argparse.Namespace:
 
 
 def _run_share(options: argparse.Namespace, share: int) -> list[Result]:
-    results, end_s = [], time.monotonic() + options.time
+    results = []
+    end_s = time.monotonic() + options.time
     with Shell(options.checkout.resolve()) as shell:
         for seed in range(options.first + share, options.first + options.seeds, options.processes):
             if time.monotonic() > end_s:

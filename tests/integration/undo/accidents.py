@@ -68,7 +68,8 @@ def revoke_lease(application: Application, client: Client, _limit_s: float) -> P
 def set_wrong_ttl(application: Application, client: Client, _limit_s: float) -> Program:
     """Give permanent settings, or their v2 directory, a TTL that may pass before the undo."""
     random = application.random
-    group, ttl_s = random.choice(application.groups), random.choice([SHORT_TTL_S, WRONG_TTL_S])
+    group = random.choice(application.groups)
+    ttl_s = random.choice([SHORT_TTL_S, WRONG_TTL_S])
     lease = client.grant(ttl_s)
     if client.api == 2 and random.random() < 0.6:
         client.send_v2(CommandKind.UPDATE, group, ttl_s)
@@ -104,8 +105,10 @@ KINDS = (delete_prefix, *LOOPS, *WRITES, delete_keys, delete_records, overwrite_
 
 def write_history(seed: int, backup: Path, level: int) -> tuple[History, dict[int, Application]]:
     """Run the programs and accidents of a seed, and leave the backup at `backup`."""
-    random, history = Random(seed), History(backup, level)
-    periods, at_s = [], random.uniform(80, 110)
+    random = Random(seed)
+    history = History(backup, level)
+    periods = []
+    at_s = random.uniform(80, 110)
     for _ in range(random.randint(1, 2)):
         limit_s = random.choice([0.1, 2, 10, 30])
         periods.append((at_s, limit_s))
@@ -118,7 +121,8 @@ def write_history(seed: int, backup: Path, level: int) -> tuple[History, dict[in
         application.start()
     for at_s, limit_s in periods:
         api = random.choice(list(applications))
-        kind, application = random.choice(KINDS + (revoke_lease,) * (api == 3)), applications[api]
+        kind = random.choice(KINDS + (revoke_lease,) * (api == 3))
+        application = applications[api]
         client = Client(history, api, Accident(kind.__name__, api))
         history.start(kind(application, client, limit_s), at_s)
     history.run(checkpoint_s=random.uniform(0, 400))

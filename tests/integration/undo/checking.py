@@ -63,10 +63,12 @@ def check_seed(seed: int, directory: Path, shell: Shell, *, level: int = LATEST)
         chosen = dict[Listed, None]()
         for accident in history.accidents:
             result.transcript.append(f"accident: {accident}")
-            root, oracle = applications[accident.api].root, oracles[accident.api]
+            root = applications[accident.api].root
+            oracle = oracles[accident.api]
             chosen.update(dict.fromkeys(person.choose(accident, root, history, oracle)))
         for one in person.random.sample(list(chosen), len(chosen)):
-            oracle, stdout = oracles[one.command.api], person.paste(one)
+            oracle = oracles[one.command.api]
+            stdout = person.paste(one)
             oracle.check_output(one.command, stdout)
             if _ALL_HINT.search(stdout):
                 oracle.check_diff_with_all(one.command, person.try_all(one))
@@ -81,8 +83,11 @@ class _Person:
     """Knows the application's prefix, and where and when each accident has struck."""
 
     def __init__(self, result: Result, directory: Path, shell: Shell, member: Member) -> None:
-        self.result, self.random = result, Random(f"operator {result.seed}")
-        self._directory, self._shell, self._member = directory, shell, member
+        self.result = result
+        self.random = Random(f"operator {result.seed}")
+        self._directory = directory
+        self._shell = shell
+        self._member = member
         self._shell_name = self.random.choice(["sh", "bash"])
         self._variables = self.random.choice([{}, {"ETCDCTL_API": "2"}, {"ETCDCTL_API": "3"}])
         self._variables["ETCDCTL_ENDPOINTS"] = member.client_url
@@ -106,7 +111,8 @@ class _Person:
         self, accident: Accident, root: bytes, history: History, oracle: Oracle
     ) -> list[Listed]:
         """Return the line of each directory that an accident has damaged, or of its whole run."""
-        damaged, intact = history.keys(accident.api), history.intact.read(accident.api)
+        damaged = history.keys(accident.api)
+        intact = history.intact.read(accident.api)
         # A later write recreates an expired directory, but not its other keys.
         incomplete = {key[: key.rfind(b"/") + 1] for key in intact if key not in damaged}
         hits = [
@@ -156,12 +162,11 @@ class _Person:
         positions = dict[bytes, list[int]]()
         for hit in hits:
             positions.setdefault(_directory_of(hit.key), []).append(hit.position)
-        written, flag = {}, "--overwritten" if accident.kind in _WRITES else "--deleted"
+        written = {}
+        flag = "--overwritten" if accident.kind in _WRITES else "--deleted"
         for prefix, found in positions.items():
-            words, name = (
-                ["--from", "backups", flag, f"{found[0]}..{found[-1]}"],
-                os.fsdecode(prefix),
-            )
+            words = ["--from", "backups", flag, f"{found[0]}..{found[-1]}"]
+            name = os.fsdecode(prefix)
             words += ["--without-lease"] * (accident.kind == "revoke_lease")
             words = [*words, "--", name] if name.startswith("-") else [name, *words]
             line = f"ETCDCTL_API={accident.api} etcdctl restore {shlex.join(words)}"
@@ -194,7 +199,8 @@ class _Person:
 
     def paste(self, one: Listed) -> str:
         """Run a command, check the count on its line, and return its stdout."""
-        stdout, (api, prefix, *_) = self._run(one, []), one.command
+        stdout = self._run(one, [])
+        (api, prefix, *_) = one.command
         is_first = not any(
             other.api == api
             and (other.prefix.startswith(prefix) or prefix.startswith(other.prefix))

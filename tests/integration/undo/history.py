@@ -29,7 +29,8 @@ from tests.server.restore.continuous.backups import Source, contents_of
 #: The history begins this long before the real time.
 LENGTH_S = 360
 #: A short TTL passes within the history, and a long one outlasts the test.
-SHORT_TTL_S, LONG_TTL_S = 20, 1800
+SHORT_TTL_S = 20
+LONG_TTL_S = 1800
 MARK_MS = 100
 SEGMENT_S = 30
 
@@ -106,7 +107,8 @@ class State(Source):
             return {pair.key: Stored(pair.value, pair.lease) for pair in decoded}
         found = {}
         for path, node in walk_paths(self.tree.find_node(b"/1"), b"/"):
-            is_dir, expires_s = node.children is not None, (node.expiration_ns or 0) / 1e9
+            is_dir = node.children is not None
+            expires_s = (node.expiration_ns or 0) / 1e9
             found[path + b"/" * is_dir] = Stored(None if is_dir else node.value, 0, expires_s)
         return found
 
@@ -187,7 +189,9 @@ class Client:
     """The requests of one API. Those of an accident reach only the damaged state."""
 
     def __init__(self, history: History, api: int, accident: Accident | None = None) -> None:
-        self.history, self.api, self._accident = history, api, accident
+        self.history = history
+        self.api = api
+        self._accident = accident
         self._states = [history.damaged] if accident else [history.damaged, history.intact]
 
     def read(self, prefix: bytes = b"") -> dict[bytes, Stored]:
@@ -218,7 +222,8 @@ class Client:
 
     def swap(self, values: Mapping[bytes, bytes | None]) -> None:
         """Write or delete keys after comparing those that exist, in v3 in one transaction."""
-        stored, request = self.history.keys(self.api), rpc_pb2.TxnRequest()
+        stored = self.history.keys(self.api)
+        request = rpc_pb2.TxnRequest()
         for key, value in values.items():
             self._note(key)
             old = stored[key].value if key in stored else None

@@ -60,7 +60,10 @@ class Oracle:
     def __init__(
         self, history: History, api: int, failures: list[str], counts: Counter[str]
     ) -> None:
-        self._history, self._api, self._failures, self._counts = history, api, failures, counts
+        self._history = history
+        self._api = api
+        self._failures = failures
+        self._counts = counts
         self._requests = history.requests[api]
         self._leases = {0, *(lease.id for lease in history.damaged.store.leases)}
         self._keys_by_name = {_name_of(key): key for key in history.names[api]}
@@ -182,7 +185,8 @@ class Oracle:
             return set()
         at = self._index_of(target)
         earlier = [one for one in self._requests[:at] if one.position in command.positions]
-        old, path = target.before[key], [key, *self._directories_above(key)]
+        old = target.before[key]
+        path = [key, *self._directories_above(key)]
         named = [target.before[name] for name in path if name in target.deleted_names]
         # A directory's wrong TTL is no reason to skip the keys that went with it.
         limited = [key] if target.is_expiry and not command.is_deletion else path
@@ -205,7 +209,9 @@ class Oracle:
         is_directory = key.endswith(b"/")
         if any(one == key or (is_directory and one.startswith(key)) for one in self._written):
             return True
-        old, left, above = target.before[key], target.changes[key], self._directories_above(key)
+        old = target.before[key]
+        left = target.changes[key]
+        above = self._directories_above(key)
         has_wrong_limit = left is not None and left[1:] not in (old[1:], (0, 0))
         return any(
             key in one.changes
@@ -221,9 +227,11 @@ class Oracle:
 
     def check_keys(self, found: Mapping[bytes, Stored]) -> None:
         """Check each key that differs from the history without the accidents."""
-        damaged, intact = self._history.keys(self._api), self._history.intact.read(self._api)
+        damaged = self._history.keys(self._api)
+        intact = self._history.intact.read(self._api)
         for key in sorted({*found, *intact}):
-            actual, wanted = found.get(key), intact.get(key)
+            actual = found.get(key)
+            wanted = intact.get(key)
             # One accident's command may skip a key that the other's then writes.
             announced = self._announced(key)
             is_announced = is_same(actual, announced) or self._is_unleased(actual, announced)

@@ -19,7 +19,9 @@ class Application:
     """The keys under `root` in one API. No program begins anything after `end_s`."""
 
     def __init__(self, client: Client, random: Random, end_s: float) -> None:
-        self.client, self.random, self.end_s = client, random, end_s
+        self.client = client
+        self.random = random
+        self.end_s = end_s
         self._numbers = count()
         self._oddness = random.choice([0, 0.3, 0.9])
         # The operator types the root, and an argument cannot hold a NUL.
@@ -69,7 +71,8 @@ class Application:
 
     def start(self) -> None:
         """Write the settings, and start a drawn set of programs."""
-        history, random = self.client.history, self.random
+        history = self.client.history
+        random = self.random
         history.start(self._install())
         programs: list[Callable[[], Program]] = [self._lock, self._session, self._jobs]
         programs += [self._count, self._change_settings, self._issue_tokens]
@@ -119,8 +122,10 @@ class Application:
 
     def _lock(self) -> Program:
         """Lock and unlock, with one lease throughout."""
-        client, random = self.client, self.random
-        lease, pace_s = client.grant(LONG_TTL_S), random.choice([2, 6, 30])
+        client = self.client
+        random = self.random
+        lease = client.grant(LONG_TTL_S)
+        pace_s = random.choice([2, 6, 30])
         key = self.locks + (b"%x" % lease if lease else b"mutex")
         while self._is_running():
             owner = self.value()
@@ -132,7 +137,8 @@ class Application:
 
     def _session(self) -> Program:
         """Take a lock in a new session, and release it by closing the session."""
-        client, random = self.client, self.random
+        client = self.client
+        random = self.random
         while self._is_running():
             lease = client.grant(LONG_TTL_S)
             key = self.locks + (b"%x" % lease if lease else self.name(b"session"))
@@ -149,9 +155,12 @@ class Application:
 
         A worker may finish a job with one request that also replaces its last result.
         """
-        client, random = self.client, self.random
-        backlog, pace_s = random.choice([1, 4, 15]), random.choice([1, 3, 10])
-        is_careful, jobs = random.random() < 0.5, list[tuple[bytes, bytes]]()
+        client = self.client
+        random = self.random
+        backlog = random.choice([1, 4, 15])
+        pace_s = random.choice([1, 3, 10])
+        is_careful = random.random() < 0.5
+        jobs = list[tuple[bytes, bytes]]()
         result = self.results + self.name(b"last") if random.random() < 0.5 else b""
         while self._is_running():
             jobs = [job for job in jobs if client.has(job[0])]
@@ -189,7 +198,8 @@ class Application:
 
     def _register(self) -> Program:
         """Keep an instance's keys alive. In v2, a failed refresh makes it register again."""
-        client, random = self.client, self.random
+        client = self.client
+        random = self.random
         directory = self.services + self.name(b"instance") + b"/"
         values = {directory + self.name(b"port"): self.value() for _ in range(random.randint(1, 4))}
         lease = self.instances[directory] = client.grant(LONG_TTL_S)

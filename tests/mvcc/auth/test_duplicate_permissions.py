@@ -15,6 +15,8 @@ def test_a_revoke_removes_all_copies_once_no_member_would_keep_one(level, left):
     store = Store()
     store.users.roles[b"r"] = [Permission(b"a", end, 2) for end in (b"", b"b", b"b")]
     request = UserRequest(Action.REVOKE)
-    request.role, request.key, request.range_end = b"r", b"a", b"b"
+    request.role = b"r"
+    request.key = b"a"
+    request.range_end = b"b"
     administer(store, request, EntryPosition(1, 1, level))
     assert [one.range_end for one in store.users.roles[b"r"]] == left

@@ -58,17 +58,21 @@ def setup_requests(random: Random) -> Iterator[UserRequest]:
 
 
 def run(seed: int) -> None:
-    requests, machine, model = RandomRequests(seed), LoggedMachine(), UserModel(KEYS)
+    requests = RandomRequests(seed)
+    machine = LoggedMachine()
+    model = UserModel(KEYS)
     random = requests.random
     for request in setup_requests(random):
-        found, expected = machine.do(request), model.administer(request, b"")
+        found = machine.do(request)
+        expected = model.administer(request, b"")
         assert (found if isinstance(found, ErrorKind) else None) == expected, request.action
     for _ in range(STEPS):
         user = random.choice([b"root", b"bob", b"bob", *NAMES])
         before = machine.keys.digest()
         if random.random() < 0.3:
             request = draw_request(random)
-            found, expected = machine.do(request, user), model.administer(request, user)
+            found = machine.do(request, user)
+            expected = model.administer(request, user)
             assert (found if isinstance(found, ErrorKind) else None) == expected, request.action
         else:
             revision = random.choice([0, 0, model.revision, model.revision - 1])
@@ -191,7 +195,8 @@ def test_without_authentication_every_client_is_root() -> None:
 
 def test_permissions_decide_which_keys_can_be_read(machine: LoggedMachine) -> None:
     for request in (UserRequest(Action.ADD_ROLE, role=b"r"), UserRequest(Action.GRANT, role=b"r")):
-        request.has_grant, request.key = True, b"k"
+        request.has_grant = True
+        request.key = b"k"
         machine.do(request, b"root")
     machine.do(UserRequest(Action.GRANT_ROLE, b"bob", b"r"), b"root")
     users = machine.keys.store.users
@@ -232,7 +237,8 @@ def test_malformed_user_records_are_rejected(records: list[Any]) -> None:
 def test_a_permission_and_a_role_can_be_revoked(machine: LoggedMachine) -> None:
     role = UserRequest(Action.ADD_ROLE, role=b"r")
     permission = UserRequest(Action.GRANT, role=b"r")
-    permission.has_grant, permission.key = True, b"k"
+    permission.has_grant = True
+    permission.key = b"k"
     back = UserRequest(Action.REVOKE, role=b"r")
     back.key = b"k"
     for request in (role, permission, UserRequest(Action.GRANT_ROLE, b"bob", b"r"), back):

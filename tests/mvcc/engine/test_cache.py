@@ -6,7 +6,8 @@ from etcdpy.mvcc.engine.cache import ValueCache
 
 
 def test_the_size_never_exceeds_the_limit_and_returns_to_zero() -> None:
-    random, cache = Random(1), ValueCache(50_000)
+    random = Random(1)
+    cache = ValueCache(50_000)
     versions = {serial: random.randbytes(random.choice([600, 9_000])) for serial in range(500)}
     for serial, version in versions.items():
         cache.add(serial, version)

@@ -31,7 +31,8 @@ def append(engine: Engine, sizes: Iterable[int]) -> dict[int, bytes]:
 
 
 def retained(engine: Engine) -> dict[int, bytes]:
-    found, serial = {}, 1
+    found = {}
+    serial = 1
     while serial < engine.queue.end:
         run = engine.read_run(serial, engine.queue.end)
         assert run.next_serial > serial
@@ -49,7 +50,8 @@ def disk() -> MemoryDisk:
 
 
 def test_a_batch_is_complete_at_its_count_or_size() -> None:
-    many, large = Engine(), Engine()
+    many = Engine()
+    large = Engine()
     append(many, [1] * (BATCH_VERSIONS - 1))
     overhead_bytes = len(version(1, 500_000)) - 500_000
     append(large, [500_000, BATCH_BYTES - 500_000 - 2 * overhead_bytes - 1])
@@ -65,7 +67,9 @@ def test_a_batch_is_complete_at_its_count_or_size() -> None:
 def test_discarded_versions_are_skipped_in_the_queue_in_files_and_after_a_rewrite(
     disk: MemoryDisk,
 ) -> None:
-    random, engine, expected = Random(1), Engine(disk), {}
+    random = Random(1)
+    engine = Engine(disk)
+    expected = {}
     for count, size in ((2 * BATCH_VERSIONS + 1, 10), (5, BATCH_BYTES // 2), (700, 600), (9, 1)):
         expected |= append(engine, [size] * count)
         for serial in random.sample(sorted(expected), len(expected) // 5):
@@ -107,7 +111,8 @@ def test_a_batch_that_was_discarded_entirely_is_not_written(disk: MemoryDisk) ->
 
 
 def test_a_stub_is_read_from_disk_once() -> None:
-    disk, engine = MemoryDisk(Random(1), miss_probability=1, cache_bytes=10_000), Engine()
+    disk = MemoryDisk(Random(1), miss_probability=1, cache_bytes=10_000)
+    engine = Engine()
     stub = engine.append(version(1, 600), 0, 0)
     disk.flush(engine)
     with pytest.raises(CacheMissError):
@@ -134,7 +139,8 @@ def table(serials: Iterable[int]) -> BlockTable:
 
 
 def test_the_first_gap_in_a_file_costs_nothing_for_the_versions_before_it() -> None:
-    file, count = VersionFile(1), 100_000
+    file = VersionFile(1)
+    count = 100_000
     file.add_table(table(range(1, count + 1)))
     file.add_table(table([count + 1]))  # makes room in the arrays
     tracemalloc.start()
@@ -148,7 +154,8 @@ def test_the_first_gap_in_a_file_costs_nothing_for_the_versions_before_it() -> N
 
 
 def test_the_dead_marks_of_a_large_file_are_compressed_in_steps() -> None:
-    file, count = VersionFile(1), 200_000
+    file = VersionFile(1)
+    count = 200_000
     file.add_table(table(range(1, count + 1)))
     dead = {0, *Random(1).sample(range(1, count - 100), 1_000)}
     for position in dead - {0}:

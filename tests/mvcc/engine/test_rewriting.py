@@ -14,7 +14,8 @@ def chosen(*sizes: tuple[int, int], is_last_open: bool = False) -> list[int]:
     """Return the indexes of the chosen files, given the size and the dead bytes of each."""
     files = [VersionFile(number) for number in range(len(sizes))]
     for file, (size_bytes, dead_bytes) in zip(files, sizes, strict=True):
-        file.size_bytes, file.dead_bytes = size_bytes, dead_bytes
+        file.size_bytes = size_bytes
+        file.dead_bytes = dead_bytes
         file.is_sealed = file is not files[-1] or not is_last_open
     return [file.number for file in choose_rewrite(files)]
 
@@ -30,7 +31,8 @@ def test_few_dead_bytes_are_not_worth_a_rewrite() -> None:
 
 
 def test_only_neighbours_that_fit_into_one_file_are_copied_together() -> None:
-    half, dense = (FILE_BYTES, FILE_BYTES // 2), (FILE_BYTES, 0)
+    half = (FILE_BYTES, FILE_BYTES // 2)
+    dense = (FILE_BYTES, 0)
     assert chosen(dense, half, half, half) == [1, 2]
     assert chosen(half, dense, half) == [0]
 

@@ -22,7 +22,8 @@ SERIAL = 2**55 + 0x2A
 @pytest.mark.parametrize("key_bytes", [1, 127, 128, 20_000])
 def test_a_version_is_a_stub_from_just_above_the_limit(key_bytes: int, lease: int) -> None:
     for value_bytes in (0, 1, *range(INLINE_BYTES_MAX - 170, INLINE_BYTES_MAX), 1_500_000):
-        key, value = b"k" * key_bytes, b"*" * value_bytes
+        key = b"k" * key_bytes
+        value = b"*" * value_bytes
         version = encode_kv(key, value, created=3, modified=2**40, version=200, lease=lease)
         entry = entry_of(version, SERIAL)
         assert is_loaded(entry) == (len(version) <= INLINE_BYTES_MAX or not value)

@@ -17,7 +17,9 @@ def drain(queue):
 def test_extending_equals_appending(monkeypatch):
     monkeypatch.setattr(write_queue, "BATCH_VERSIONS", 5)
     monkeypatch.setattr(write_queue, "BATCH_BYTES", 16)
-    random, together, singly = Random(1), WriteQueue(7), WriteQueue(7)
+    random = Random(1)
+    together = WriteQueue(7)
+    singly = WriteQueue(7)
     for first in range(500):
         versions = [random.randbytes(random.randint(1, 5)) for _ in range(random.randrange(12))]
         entries = [b"entry" + one for one in versions]

@@ -87,7 +87,8 @@ def test_an_expiry_does_not_revoke_a_later_lease_with_the_same_id(
 
 
 def test_the_remaining_ttl_is_kept_for_the_next_leader(keys: KVStateMachine) -> None:
-    revision, digest = keys.store.revision, keys.digest()
+    revision = keys.store.revision
+    digest = keys.digest()
     assert apply(keys, LeaseCheckpoint(-7, 2, 5, 40)).revision == revision
     lease = keys.store.leases.find(-7)
     assert lease is not None

@@ -48,7 +48,8 @@ def items(rows: list[Any]) -> list[Any]:
 
 @EACH
 def test_the_rows_of_the_release_restore_the_same_store(log: list[bytes], rows: list[Any]) -> None:
-    expected, restored = replayed(log), Session()
+    expected = replayed(log)
+    restored = Session()
     restored.keys.replace(MemoryDisk(Random(1)).restore(rows))
     assert contents(restored.keys.store) == contents(expected.keys.store)
     revision = expected.keys.store.revision
@@ -57,6 +58,7 @@ def test_the_rows_of_the_release_restore_the_same_store(log: list[bytes], rows: 
 
 @EACH
 def test_the_same_rows_are_written_for_the_release(log: list[bytes], rows: list[Any]) -> None:
-    keys, disk = replayed(log).keys, MemoryDisk(Random(1))
+    keys = replayed(log).keys
+    disk = MemoryDisk(Random(1))
     disk.flush(keys.store.engine)
     assert items(disk.snapshot(keys, V3_ENGINE - 1)) == items(rows)

@@ -118,7 +118,8 @@ def test_a_revision_with_many_changes_is_not_left_for_the_final_rows() -> None:
         put(session, b"%d" % number)
     session.write(command.DELETE_RANGE, DeleteRangeRequest(b"\0", b"\0").encode())
     capture = session.keys.capture(LEVEL)
-    moving, last = list(capture.live_rows()), [*capture.final_rows(), *capture.closing_rows()]
+    moving = list(capture.live_rows())
+    last = [*capture.final_rows(), *capture.closing_rows()]
     capture.close()
     changes = [sum(len(row[1]) for row in rows if row[0] == CHANGES) for rows in (moving, last)]
     assert changes == [4 * CHANGES_LEFT_MAX, 0]

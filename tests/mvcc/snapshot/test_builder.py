@@ -13,7 +13,8 @@ def version(key: bytes, revision: int, lease: int = 0) -> bytes:
 
 
 def test_a_later_old_version_or_a_tombstone_replaces_an_earlier_one() -> None:
-    builder, kept = StoreBuilder(10, Engine()), version(b"a", 4)
+    builder = StoreBuilder(10, Engine())
+    kept = version(b"a", 4)
     for base in (version(b"a", 2, lease=7), version(b"b", 3), kept, new_tombstone(b"b", 5)):
         builder.add_base(base, 0)
     store = builder.finish(9, 9)

@@ -29,7 +29,8 @@ class Saved:
     """A small store with two version files, dead versions, a stub, a lease, a role and an alarm."""
 
     def __init__(self, level: int = V3_ENGINE) -> None:
-        session, self.disk = Session(), MemoryDisk(Random(1), miss_probability=0)
+        session = Session()
+        self.disk = MemoryDisk(Random(1), miss_probability=0)
         self.keys = keys = session.keys
         everything = {"key": b"a", "range_end": b"z"}
         puts = [{"request_put": {"key": key, "value": key}} for key in (b"a", b"b", b"c")]
@@ -72,10 +73,12 @@ def test_a_restart_reads_one_record_of_each_file() -> None:
 
 def test_versions_that_were_written_after_the_snapshot_are_ignored() -> None:
     saved = Saved()
-    store, capture = saved.keys.store, saved.keys.capture(V3_ENGINE)
+    store = saved.keys.store
+    capture = saved.keys.capture(V3_ENGINE)
     store.put(b"e", b"in the snapshot", 0)
     store.commit()
-    rows, expected = [*capture.live_rows(), *capture.final_rows()], contents(store)
+    rows = [*capture.live_rows(), *capture.final_rows()]
+    expected = contents(store)
     store.put(b"e", b"later", 0)
     store.commit()
     saved.disk.flush(store.engine)
@@ -128,7 +131,9 @@ def test_every_truncation_is_detected() -> None:
 
 
 def test_a_file_with_the_same_number_but_other_versions_is_rejected() -> None:
-    saved, other, keys = Saved(), MemoryDisk(Random(1)), KVStateMachine()
+    saved = Saved()
+    other = MemoryDisk(Random(1))
+    keys = KVStateMachine()
     keys.store.put(b"a", b"other", 0)
     keys.store.commit()
     other.flush(keys.store.engine)
@@ -142,7 +147,8 @@ def test_each_missing_row_is_noticed_by_the_verifier_and_the_restorer() -> None:
     capture = saved.keys.capture(V3_ENGINE)
     saved.disk.finish_rows(saved.keys, capture)
     for missing in range(len(saved.rows)):
-        rows, verifier = saved.rows[:missing] + saved.rows[missing + 1 :], capture.verifier()
+        rows = saved.rows[:missing] + saved.rows[missing + 1 :]
+        verifier = capture.verifier()
         verifier.check([tuple(row) for row in rows])
         with pytest.raises(ContentError):
             verifier.finish()
@@ -201,7 +207,8 @@ def mutations(item: Any) -> Iterator[Any]:
 
 @pytest.mark.parametrize("level", [V3_ENGINE - 1, V3_ENGINE])
 def test_a_malformed_row_raises_no_other_error_than_damage(level: int) -> None:
-    saved, rejected_count = Saved(level), 0
+    saved = Saved(level)
+    rejected_count = 0
     for at, row in enumerate(saved.rows):
         for changed in mutations(row):
             try:

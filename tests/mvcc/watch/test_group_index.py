@@ -61,7 +61,8 @@ def test_watchers_with_the_same_range_and_options_share_a_group() -> None:
 
 
 def test_keys_are_ruled_out_only_if_no_group_watches_them() -> None:
-    random, ruled_out_count = Random(6), 0
+    random = Random(6)
+    ruled_out_count = 0
     for _ in range(2_000):
         index = GroupIndex()
         for _ in range(random.randrange(8)):

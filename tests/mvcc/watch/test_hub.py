@@ -83,7 +83,9 @@ def test_a_watcher_that_arrives_during_a_pass_does_not_wait_for_its_end() -> Non
     session = Session()
     for _ in range(5 * PIECE_REVISIONS):
         put(session, b"a")
-    hub, store, far = session.keys.hub, session.keys.store, watch(session, b"a", 1)
+    hub = session.keys.hub
+    store = session.keys.store
+    far = watch(session, b"a", 1)
     while not hub.take_batches():
         hub.catch_up(store)
     near = watch(session, b"a", store.revision)
@@ -127,7 +129,8 @@ def test_a_watch_can_start_at_the_compacted_revision_but_not_before() -> None:
     put(session, b"b")
     session.write(command.COMPACT, CompactionRequest(revision).encode())
     session.keys.sweeper.sweep(100)
-    at, before = watch(session, b"a", revision), watch(session, b"a", revision - 1)
+    at = watch(session, b"a", revision)
+    before = watch(session, b"a", revision - 1)
     cancellation, deletion = caught_up(session)
     assert (deletion.watchers, len(deletion.events)) == ([at], 1)
     assert (cancellation.watchers, cancellation.events, cancellation.compacted) == (
@@ -198,11 +201,13 @@ def test_a_watcher_cancelled_during_a_revision_receives_none_of_it() -> None:
 
 
 def test_a_received_store_does_not_move_the_start_of_a_watch() -> None:
-    session, ahead = Session(), Session()
+    session = Session()
+    ahead = Session()
     for _ in range(5):
         put(ahead, b"a")
     put(session, b"a")
-    present, future = watch(session, b"a", 0), watch(session, b"a", 9)
+    present = watch(session, b"a", 0)
+    future = watch(session, b"a", 9)
     session.keys.replace(ahead.keys.store)
     (batch,) = caught_up(session)
     assert (batch.watchers, len(batch.events)) == ([present], 4)

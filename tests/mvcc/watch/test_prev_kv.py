@@ -23,7 +23,8 @@ POSITION = EntryPosition(1, 1, V3_ENGINE)
 
 def on_disk() -> tuple[KVStateMachine, MemoryDisk]:
     """Return a state machine at revision 2 whose values are all on disk and not cached."""
-    keys, disk = KVStateMachine(), MemoryDisk(Random(1), miss_probability=1, cache_bytes=1 << 20)
+    keys = KVStateMachine()
+    disk = MemoryDisk(Random(1), miss_probability=1, cache_bytes=1 << 20)
     for number, value in enumerate(VALUES):
         keys.store.put(b"k%03d" % number, value, 0)
     keys.store.commit()
@@ -60,7 +61,8 @@ def test_previous_versions_are_read_together_and_a_watcher_may_join_meanwhile() 
 
 def test_a_write_continues_when_the_watcher_that_it_waits_for_leaves() -> None:
     keys, _ = on_disk()
-    leaving, staying = watch(keys, WITH_PREV_KV), watch(keys, 0)
+    leaving = watch(keys, WITH_PREV_KV)
+    staying = watch(keys, 0)
     assert keys.apply(DELETION, POSITION) is UNFINISHED
     keys.hub.leave(leaving)
     assert keys.apply(DELETION, POSITION) is not UNFINISHED

@@ -90,7 +90,8 @@ class Audited:
         self.wait_for(mark)
         lines = read_lines(self.path)
         end = next(at for at, line in enumerate(lines) if line.get("path") == mark)
-        found, self._seen = lines[self._seen : end], end + 1
+        found = lines[self._seen : end]
+        self._seen = end + 1
         return found
 
     def take_brief(self) -> list[Line]:

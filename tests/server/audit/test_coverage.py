@@ -11,7 +11,8 @@ from etcdpy.server.v3.audit.operations import OPERATIONS, Kind
 from etcdpy.testing import Etcd
 from tests.server.audit.audited import SECRET, Audited, b64
 
-KEY, VALUE = b64("/k"), b64(SECRET)
+KEY = b64("/k")
+VALUE = b64(SECRET)
 
 
 def test_every_grpc_method_is_classified(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:

@@ -28,7 +28,8 @@ CANCELED = 'grpc_server_handled_total{grpc_code="Canceled",grpc_method="DeleteRa
 
 
 def delete_in_every_way(server: Etcd, audited: Audited) -> None:
-    client, key = server.client, "/app/config"
+    client = server.client
+    key = "/app/config"
     for delete in (
         lambda _: client.delete(key),
         lambda _: client.delete_prefix("/app/"),
@@ -202,7 +203,8 @@ def test_v3_rejections_name_only_users_that_exist(tmp_path: Path) -> None:
     with Etcd(
         audit_log=path, users={"root": SECRET, "bob": SECRET}, permissions={"bob": {}}
     ) as server:
-        audited, key = Audited(server.client_url, path), b64("/k")
+        audited = Audited(server.client_url, path)
+        key = b64("/k")
         bob = audited.v3("auth/authenticate", name="bob", password=SECRET)["token"]
         audited.take()
         audited.v3("auth/authenticate", name="bob", password="wrong")
@@ -259,8 +261,10 @@ def test_a_write_whose_client_has_left_is_recorded_with_its_outcome_or_as_unknow
 ) -> None:
     path = tmp_path / "audit.log"
     with EtcdCluster(audit_log=path, heartbeat_interval=100, election_timeout=5000) as cluster:
-        leader, followers = cluster.leader, cluster.followers
-        client, audited = cluster.connect(member=leader), Audited(leader.client_url, path)
+        leader = cluster.leader
+        followers = cluster.followers
+        client = cluster.connect(member=leader)
+        audited = Audited(leader.client_url, path)
         client.put("k", SECRET)
 
         def write_without_quorum(key: str) -> None:

@@ -137,7 +137,9 @@ def test_closing_does_not_wait_for_a_hung_disk(
 def test_a_full_disk_leaves_no_partial_line_and_loses_nothing_once_it_has_room(
     path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    handle, room, real_write = open_private(str(path)), [12], os.write
+    handle = open_private(str(path))
+    room = [12]
+    real_write = os.write
 
     def write_some(to: int, data: bytes) -> int:
         if to != handle:

@@ -28,7 +28,8 @@ def restorable(checkpoints, segments):
 def test_the_ranges_are_exactly_the_restorable_indexes():
     source = random.Random(1)
     for _ in range(500):
-        catalog, found = random_catalog(source), []
+        catalog = random_catalog(source)
+        found = []
         for one in catalog.ranges():
             indexes = range(one.checkpoints[0].log_index, one.last_index + 1)
             assert restorable(one.checkpoints[:1], one.segments) == set(indexes)
@@ -38,7 +39,8 @@ def test_the_ranges_are_exactly_the_restorable_indexes():
 
 
 def test_retention_keeps_every_moment_since_the_cutoff_and_the_newest_state():
-    source, expired_count = random.Random(2), 0
+    source = random.Random(2)
+    expired_count = 0
     for _ in range(500):
         catalog, cutoff = random_catalog(source), source.randrange(2 * LAST)
         expired = catalog.expired(cutoff)

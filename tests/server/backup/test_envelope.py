@@ -10,7 +10,8 @@ from etcdpy.server.backup import envelope
 from etcdpy.server.backup.envelope import Key, WrongKeyError, read_key_file, seal, unseal
 
 SECRET = "5f" * 32
-KEY, OTHER_KEY = Key(SECRET.encode()), Key(b"x" * 32)
+KEY = Key(SECRET.encode())
+OTHER_KEY = Key(b"x" * 32)
 CONTENTS = [b"", b"a", b"password" * 10_000, random.Random(1).randbytes(20_000)]
 
 

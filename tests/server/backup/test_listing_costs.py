@@ -41,7 +41,8 @@ class Bucket:
         if not url.query:
             return Response(body=(self.root / url.path.removeprefix("/bucket/")).read_bytes())
         query = {name: value for name, (value,) in parse_qs(url.query).items()}
-        folder, after = self.root / query["prefix"], f"{self.root}/{query.get('start-after', '')}"
+        folder = self.root / query["prefix"]
+        after = f"{self.root}/{query.get('start-after', '')}"
         self.page_counts[folder.name] += 1
         paths = sorted(folder.glob("*"), key=lambda path: (path in self.late, path))
         # A token is a place in the whole folder.
@@ -49,7 +50,8 @@ class Bucket:
         end = first + PAGE_NAMES
         body = truncated(str(end)) if end < len(paths) else COMPLETE
         for path in paths[first:end]:
-            key, size = path.relative_to(self.root), path.stat().st_size
+            key = path.relative_to(self.root)
+            size = path.stat().st_size
             if path.is_dir():
                 body += f"<CommonPrefixes><Prefix>{key}/</Prefix></CommonPrefixes>"
             else:
@@ -73,7 +75,8 @@ def ship(source, count):
 
 
 def test_the_access_check_reads_one_page_of_chunks(bucket, monkeypatch):
-    source, target = Source(bucket.root / "p"), S3Target("bucket", "p")
+    source = Source(bucket.root / "p")
+    target = S3Target("bucket", "p")
     assert not target.has_objects(f"{FIRST}/chunks")
     bucket.page_counts.clear()
     for number in range(3 * PAGE_NAMES):
@@ -94,7 +97,8 @@ def test_the_access_check_reads_one_page_of_chunks(bucket, monkeypatch):
 
 
 def test_verification_does_not_list_the_rest_of_the_log_for_each_checkpoint(bucket):
-    source, checkpoint_count = Source(bucket.root / "p"), 8
+    source = Source(bucket.root / "p")
+    checkpoint_count = 8
     for _ in range(checkpoint_count):
         ship(source, PAGE_NAMES)
         source.checkpoint()

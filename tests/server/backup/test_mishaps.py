@@ -41,7 +41,8 @@ def test_a_checkpoint_from_a_clock_that_was_ahead_does_not_stop_the_retention(
 def test_nothing_is_written_to_the_mount_point_of_an_unmounted_file_system(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    mount, aside = tmp_path / "mount", tmp_path / "aside"
+    mount = tmp_path / "mount"
+    aside = tmp_path / "aside"
     mount.mkdir()
     mounts = {"/", str(mount)}
     monkeypatch.setattr(os.path, "ismount", mounts.__contains__)

@@ -60,7 +60,9 @@ def test_a_checkpoint_cannot_name_a_file_outside_the_data_directory(archive):
 
 
 def test_mutated_content_is_decoded_or_rejected():
-    source, original, rejected_count = random.Random(34), segment(1, 5), 0
+    source = random.Random(34)
+    original = segment(1, 5)
+    rejected_count = 0
     segment_info = objects.read_segment_name(original.name(TIMELINE, "0" * 64), 0)
     checkpoint_info = objects.read_checkpoint_name(CHECKPOINT.name(TIMELINE, "0" * 64))
     for decode, content, info in 2000 * [

@@ -148,14 +148,16 @@ def test_a_backup_is_restored_from_a_server_that_does_not_sort(
         end = int(query.get("continuation-token", 0)) + 2
         body = truncated(str(end)) if end < len(paths) else COMPLETE
         for path in paths[end - 2 : end]:
-            key, size = path.relative_to(tmp_path), path.stat().st_size
+            key = path.relative_to(tmp_path)
+            size = path.stat().st_size
             folder = f"<CommonPrefixes><Prefix>{key}/</Prefix></CommonPrefixes>"
             file = f"<Contents><Key>{key}</Key><Size>{size}</Size>{MODIFIED}</Contents>"
             body += folder if path.is_dir() else file
         return Response(body=f"<ListBucketResult>{body}</ListBucketResult>")
 
     source = usual_source(tmp_path / "p")
-    source.archive, server.respond = Archive(target, None), respond
+    source.archive = Archive(target, None)
+    server.respond = respond
     assert restored_index(source) == 50
     assert restored_index(source, at_index(25)) == 25
 
@@ -338,7 +340,8 @@ def test_a_lasting_failure_creates_no_session_per_attempt(
         path.write_text("[default]\naws_access_key_id=key\naws_secret_access_key=dummy\n")
         monkeypatch.setenv("AWS_SHARED_CREDENTIALS_FILE", str(path))
         monkeypatch.delenv("AWS_ACCESS_KEY_ID")
-    sessions, create = [], Session.__init__
+    sessions = []
+    create = Session.__init__
     monkeypatch.setattr(Session, "__init__", lambda *given: sessions.append(create(*given)))
     for status in (400, 403, 400):
         server.responses = [error(status, "ExpiredToken")] * ATTEMPTS_MAX
@@ -373,7 +376,8 @@ def test_a_profile_with_a_role_recovers_from_a_rejection(
 def test_replaced_credentials_of_a_process_are_read(
     server: Scripted, target: S3Target, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    config, output = tmp_path / "config", tmp_path / "output"
+    config = tmp_path / "config"
+    output = tmp_path / "output"
     config.write_text(f"[default]\ncredential_process=cat {output}\n")
     monkeypatch.setenv("AWS_CONFIG_FILE", str(config))
     monkeypatch.delenv("AWS_ACCESS_KEY_ID")

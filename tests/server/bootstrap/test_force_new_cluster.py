@@ -36,7 +36,9 @@ from tests.simulation.disk import save_snapshot
 from tests.store import helpers
 from tests.tree.rows import rows
 
-ME, SECOND, THIRD = 1, 2, 3
+ME = 1
+SECOND = 2
+THIRD = 3
 FOUNDERS = [change_to_add(Member(i, (f"http://127.0.0.1:{i}",))) for i in (ME, SECOND, THIRD)]
 
 
@@ -110,7 +112,8 @@ def test_the_change_is_durable(data_dir: DataDir) -> None:
 def test_forcing_again_changes_nothing(data_dir: DataDir) -> None:
     storage = new_log(data_dir, log_of(*FOUNDERS), 3)
     force_new_cluster(storage, Tree(), ME)
-    state, entries = storage.initial_state(), entries_of(storage)
+    state = storage.initial_state()
+    entries = entries_of(storage)
     force_new_cluster(storage, Tree(), ME)
     assert (storage.initial_state(), entries_of(storage)) == (state, entries)
 

@@ -146,7 +146,8 @@ def old_rows(keys):
 
     It takes the changes of 10 revisions at a time, and leaves up to 15 revisions for the end.
     """
-    capture, store = keys.capture(V3_ALARMS), keys.store
+    capture = keys.capture(V3_ALARMS)
+    store = keys.store
     rows = [*capture.live_rows(), *capture.final_rows(), *capture.closing_rows()]
     capture.close()
     changes = [version for row in rows if row[0] == CHANGES for version in row[1]]
@@ -160,7 +161,8 @@ def old_rows(keys):
 
 
 def apply(keys, data, index):
-    decoded, place = command.decode(data[HEADER.size :]), EntryPosition(index, 1, V3_ALARMS)
+    decoded = command.decode(data[HEADER.size :])
+    place = EntryPosition(index, 1, V3_ALARMS)
     with suppress(V3Error):
         while keys.apply(decoded, place) is UNFINISHED:
             pass
@@ -308,7 +310,8 @@ def test_a_repair_is_never_wrong(monkeypatch, record_property, count):
     monkeypatch.setattr("tests.mvcc.random_requests.KEYS", [b"a", b"b", b"c", b"d", b"k" + LARGE])
     outcomes = Counter()
     for seed in range(count):
-        member, rng = OldMember(), RandomRequests(seed)
+        member = OldMember()
+        rng = RandomRequests(seed)
         for _ in range(150):
             write_randomly(member, rng)
         member.snapshot()

@@ -175,7 +175,8 @@ def test_a_restriction_that_is_not_enforced_is_logged(
 ) -> None:
     side, prefix = ("peer", "peer_") if role == "peer" else ("client", "")
     build = {"client": build_client_tls, "peer": build_peer_tls, "proxy": build_proxy_tls}[role]
-    files, ca = cert_settings(pair, prefix), {f"{prefix}trusted_ca_file": str(pair.cert)}
+    files = cert_settings(pair, prefix)
+    ca = {f"{prefix}trusted_ca_file": str(pair.cert)}
 
     def warnings(urls: tuple[str, ...], **values: Any) -> list[str]:
         caplog.clear()

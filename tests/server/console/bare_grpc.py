@@ -54,12 +54,15 @@ class BareConnection:
         """Take what the socket has brought; tell whether the call has ended."""
         if not received:
             raise ServerError("the connection was closed")
-        data, at, has_ended = self._unread + received, 0, False
+        data = self._unread + received
+        at = 0
+        has_ended = False
         while at + 9 <= len(data):
             end = at + 9 + int.from_bytes(data[at : at + 3], "big")
             if end > len(data):
                 break
-            kind, flags = data[at + 3], data[at + 4]
+            kind = data[at + 3]
+            flags = data[at + 4]
             if kind == frames.DATA:
                 self.data.append(data[at + 9 : end])
             elif kind == frames.HEADERS and flags & frames.END_STREAM:

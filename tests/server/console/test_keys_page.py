@@ -121,7 +121,8 @@ def test_everything_works_by_keyboard(etcd: Etcd, page: Page) -> None:
 @pytest.mark.soak
 @both_apis
 def test_an_edit_keeps_the_other_bytes(etcd: Etcd, page: Page, api: str) -> None:
-    other, keys = OtherClient(etcd, api), KeysPage(page, etcd, api)
+    other = OtherClient(etcd, api)
+    keys = KeysPage(page, etcd, api)
     cases = [
         (b"a\r\nb\r\n", "x\n", b"x\r\n"),
         (b"a\r\nb\n\\x41\r", "x", b"x"),
@@ -165,7 +166,8 @@ def test_an_edit_keeps_the_lease_or_the_ttl(etcd: Etcd, page: Page) -> None:
 def test_creating_and_deleting_never_replace_an_unseen_value(
     etcd: Etcd, page: Page, api: str
 ) -> None:
-    other, keys = OtherClient(etcd, api), KeysPage(page, etcd, api).open()
+    other = OtherClient(etcd, api)
+    keys = KeysPage(page, etcd, api).open()
     other.put(b"/taken", b"theirs")
     name = page.get_by_role("textbox", name="Key")
     keys.click("New key")

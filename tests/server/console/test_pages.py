@@ -114,7 +114,8 @@ def test_display_text_is_printable_and_loses_no_byte(page: "Page") -> None:
 
 @pytest.mark.soak
 def test_a_restricted_user_sees_what_needs_root_and_when_the_login_expires(page: "Page") -> None:
-    users, secret = {"alice": "s3cret"}, "s3cret"
+    users = {"alice": "s3cret"}
+    secret = "s3cret"
     with Etcd(enable_console=True, users=users, permissions={"alice": {"/a/": "read"}}) as etcd:
         etcd.client.put("/b/key", "", lease=etcd.client.lease(3600, keep_alive=False))
         page.goto(f"{etcd.client_url}/ui/#/users")

@@ -53,7 +53,8 @@ def nginx(etcd: Etcd, directory: Path) -> Iterator[str]:
     program = shutil.which("nginx") or shutil.which("nginx", path="/usr/sbin")
     if program is None:
         pytest.skip("needs nginx: apt-get install nginx")
-    port, path = free_port(), directory / "nginx.conf"
+    port = free_port()
+    path = directory / "nginx.conf"
     server = SERVER.format(port=port, member=etcd.client_url)
     path.write_text(NGINX.format(directory=directory, server=server))
     with subprocess.Popen([program, "-e", "stderr", "-c", path]) as process:
@@ -83,7 +84,8 @@ def test_a_page_that_cannot_start_gives_the_reason(etcd: Etcd, page: Page, tmp_p
 
 def test_the_pages_of_a_proxy_are_described(etcd: Etcd, page: Page, tmp_path: Path) -> None:
     etcd.client.put("k", "value")
-    keys, alert = KeysPage(page, etcd), page.locator(".keys-detail").get_by_role("alert")
+    keys = KeysPage(page, etcd)
+    alert = page.locator(".keys-detail").get_by_role("alert")
     with nginx(etcd, tmp_path) as url:
         page.goto(f"{url}/ui/#/keys?key=aw==")
         keys.edit("x" * 3000)

@@ -152,7 +152,8 @@ def test_concurrent_writes_low_limits_and_an_interruption(etcd: Etcd, page: Page
     for number in range(150):
         etcd.client.put(f"a/{number:03}", "x" * (30_000 if number < 3 else number))
     put_leased(etcd, b"a/leased", 7)
-    before, revision = stored(etcd), revision_of(etcd)
+    before = stored(etcd)
+    revision = revision_of(etcd)
     etcd.client.delete_prefix("a/")
     etcd.client.put("a/020", "seen")
     open_restore(page, etcd, revision, key=b"a/", end=b"a0")
@@ -234,7 +235,8 @@ def test_a_run_of_deletions_is_one_named_row_that_restores_objects_unmarked(
     etcd: Etcd, page: Page
 ) -> None:
     keys = [f"/registry/configmaps/shop/{number}" for number in range(3)]
-    namespace, other = "/registry/namespaces/shop", "/registry/configmaps/other/a"
+    namespace = "/registry/namespaces/shop"
+    other = "/registry/configmaps/other/a"
     for key in (*keys, other, namespace):
         etcd.client.put(key, kubernetes_objects.ACTIVE)
     for _ in range(2):

@@ -50,7 +50,8 @@ def test_the_page_and_its_requests_stay_under_the_path_of_a_proxy(pages: Pages) 
         Etcd(enable_console=True, name="proxied", host_whitelist="proxy.test,127.0.0.1") as etcd,
         reverse_proxy(etcd.client_url) as port,
     ):
-        page, base = pages.open(), f"http://proxy.test:{port}{MOUNT}/ui"
+        page = pages.open()
+        base = f"http://proxy.test:{port}{MOUNT}/ui"
         statuses = {}
         page.on("response", lambda response: statuses.update({response.url: response.status}))
         with page.expect_response(f"{base}/api/report*") as report:

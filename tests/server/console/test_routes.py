@@ -243,7 +243,8 @@ def test_a_client_certificate_is_the_user_over_both_http_versions(tmp_path: Path
 
         with Http2Client(int(server.client_url.rpartition(":")[2]), context("root")) as client:
             client.authority = "any.test"
-            console, body = {"x-etcdpy-console": "1"}, json.dumps(KEY).encode()
+            console = {"x-etcdpy-console": "1"}
+            body = json.dumps(KEY).encode()
             page = client.request("GET", "/ui/")
             assert page.body == (STATIC_DIRECTORY / "index.html").read_bytes()
             cached = client.request("GET", "/ui/", None, {"if-none-match": page.headers["etag"]})
@@ -259,7 +260,8 @@ def test_a_client_certificate_is_the_user_over_both_http_versions(tmp_path: Path
 
 def test_mounted_calls_are_counted_for_the_real_client(url: str) -> None:
     wanted = {("address", "127.0.0.7"), ("address", "127.0.0.8")}
-    deadline_s, clients = time.monotonic() + DEADLINE_S, set()
+    deadline_s = time.monotonic() + DEADLINE_S
+    clients = set()
     while not wanted <= clients and time.monotonic() < deadline_s:
         send(url, "POST", "/ui/api/v3/kv/range", CONSOLE, KEY, source="127.0.0.7")
         send(url, "GET", "/ui/api/v2/keys", CONSOLE, source="127.0.0.8")

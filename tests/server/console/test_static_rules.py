@@ -36,7 +36,8 @@ def test_our_scripts_never_turn_text_into_markup_or_code() -> None:
 
 
 def test_the_page_preloads_exactly_the_modules_that_it_starts_with() -> None:
-    imported, unread = set(), [STATIC / "main.js"]
+    imported = set()
+    unread = [STATIC / "main.js"]
     while unread:
         module = unread.pop()
         names = re.findall(r'from "(\.[^"]+)"', module.read_text())

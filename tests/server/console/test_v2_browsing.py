@@ -29,7 +29,8 @@ def test_pages_hold_every_visible_name_once(
     for name in [b"_hidden", *visible]:
         put_v2(etcd, b"/d/" + name, b"secret")
     for start in (b"", b"k"):
-        found, offset = [], 0
+        found = []
+        offset = 0
         while offset is not None:
             _, page = browse_v2(etcd, "list", b"/d/", offset=offset, limit=9, start=encode(start))
             assert page["is_sorted"] == is_sorted

@@ -28,7 +28,8 @@ def test_only_readable_directories_are_counted(etcd: Etcd) -> None:
 
 def list_directories(**sizes: int) -> list[tuple[int, bool]]:
     """Return the counts of directories of these sizes, in which every second entry is hidden."""
-    tree, file = Tree(), Node(b"", None, 1)
+    tree = Tree()
+    file = Node(b"", None, 1)
     for name, size in sizes.items():
         children = {
             (b"_%d" if number % 2 == 0 else b"%d_") % number: file for number in range(size)

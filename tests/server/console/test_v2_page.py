@@ -68,7 +68,8 @@ def test_the_gauge_shows_a_full_v2_quota(page: Page, quota: dict[str, int], text
 
 def test_keys_and_directories_are_created_and_edited_with_a_ttl(etcd: Etcd, page: Page) -> None:
     keys = KeysPage(page, etcd, "v2").open()
-    name, ttl = page.get_by_role("textbox", name="Key"), page.get_by_label("TTL in seconds")
+    name = page.get_by_role("textbox", name="Key")
+    ttl = page.get_by_label("TTL in seconds")
     keys.click("New key")
     name.fill("/jobs/")
     ttl.fill("9000")
@@ -224,7 +225,8 @@ def test_the_copied_commands_read_and_write_the_exact_value(
         ("v3", b"'\xff\0"),
     ]
     for number, (api, value) in enumerate(cases):
-        key, other = b"/%d it's $a?#%%[1]\xff" % number, OtherClient(etcd, api)
+        key = b"/%d it's $a?#%%[1]\xff" % number
+        other = OtherClient(etcd, api)
         other.put(key, value)
         keys = KeysPage(page, etcd, api).open(key=key)
         expect(page.get_by_role("heading", level=2)).to_contain_text(f"/{number} ")

@@ -24,7 +24,8 @@ from tests.server.console.bare_grpc import PORTION_BYTES, BareConnection
 VALUE = b"v" * 256
 OTHER_COUNT = 49
 #: The address of the hammer sorts after the others, so a tie does not put it first.
-HAMMER_ADDRESS, HAMMER_PREFIX = "127.0.9.1", "/jobs/queue/"
+HAMMER_ADDRESS = "127.0.9.1"
+HAMMER_PREFIX = "/jobs/queue/"
 HAMMER_CONNECTIONS = 64
 #: A real hammer runs on another machine, so this one must not take the CPU from the others.
 HAMMER_NICENESS = 10
@@ -121,7 +122,8 @@ class _Sender:
         if self.is_busy:
             self.overdue_s.append(began_s)
         else:
-            self.began_s, self.is_busy = began_s, True
+            self.began_s = began_s
+            self.is_busy = True
             self.connection.call(next(self._messages))
 
     def receive(self) -> bool:
@@ -145,8 +147,10 @@ def _serve(
 def _send_until_stopped(senders: dict[int, _Sender], per_s: float, pipe: Connection) -> Load:
     """A paced call that has to wait counts from when it was due, so that no pause is hidden."""
     times_us: list[int] = []
-    errors, is_sending = 0, True
-    descriptors, turns = [pipe.fileno(), *senders], itertools.cycle(senders.values())
+    errors = 0
+    is_sending = True
+    descriptors = [pipe.fileno(), *senders]
+    turns = itertools.cycle(senders.values())
     began_s = due_s = time.perf_counter()
     if not per_s:
         for sender in senders.values():

@@ -11,7 +11,8 @@ from etcdpy.server.credentials.password_service import PasswordService
 
 def test_an_unexpected_error_fails_only_its_call(monkeypatch: pytest.MonkeyPatch) -> None:
     async def test() -> None:
-        loop, reported = asyncio.get_running_loop(), []
+        loop = asyncio.get_running_loop()
+        reported = []
         loop.set_exception_handler(lambda _, context: reported.append(context["message"]))
         waiter = loop.create_future()
         PasswordService(4).hash("password", waiter)

@@ -241,7 +241,8 @@ def test_an_unknown_user_costs_a_password_check_and_is_rejected(
 
 
 def test_a_digest_depends_on_its_secret_key() -> None:
-    one, other = new_keyed_hasher(), new_keyed_hasher()
+    one = new_keyed_hasher()
+    other = new_keyed_hasher()
     assert one(b"secret") == one(b"secret")
     assert one(b"secret") != one(b"secret2")
     assert one(b"secret") != other(b"secret")

@@ -185,7 +185,8 @@ def test_pyjwt_is_not_loaded_until_it_is_used() -> None:
 
 
 def test_a_token_is_valid_only_between_its_times() -> None:
-    tokens, now_s = SignedTokens("HS256", *SECRET, None), int(time.time())
+    tokens = SignedTokens("HS256", *SECRET, None)
+    now_s = int(time.time())
 
     def is_valid(**times: object) -> bool:
         token = jwt.encode(
@@ -204,7 +205,9 @@ def opened(options: TokenOptions) -> Tokens:
 
 
 def test_keys_come_from_files(tmp_path: Path) -> None:
-    private, public, empty = tmp_path / "a", tmp_path / "b", tmp_path / "c"
+    private = tmp_path / "a"
+    public = tmp_path / "b"
+    empty = tmp_path / "c"
     private.write_bytes(RSA[0])
     public.write_bytes(RSA[1])
     empty.write_bytes(b"")

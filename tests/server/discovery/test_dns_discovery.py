@@ -18,7 +18,8 @@ from tests.harness.resolver import fake_resolver
 
 HOSTS = {"m.ex.test": "127.0.0.1", "o.ex.test": "127.0.0.2", "p.ex.test": "127.0.0.3"}
 OWN_URL = "http://m.ex.test:2380"
-TLS, PLAIN = "etcd-server-ssl", "etcd-server"
+TLS = "etcd-server-ssl"
+PLAIN = "etcd-server"
 
 
 @pytest.fixture

@@ -50,7 +50,8 @@ def main() -> None:
     ) as cluster:
         leader, _, lagging = sorted(cluster.servers, key=lambda s: not control.status(s).is_leader)
         lagging.stop()
-        storage, behind = member_of(leader).replica.storage, control.status(leader).applied
+        storage = member_of(leader).replica.storage
+        behind = control.status(leader).applied
         until(lambda: put(leader, "a") and storage.snapshot_meta().index > behind + 30)
         lagging.start()
         until(

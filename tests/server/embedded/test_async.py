@@ -189,8 +189,10 @@ def test_it_stops_cleanly_with_tls_connections(run: Run) -> None:
 
     async def main() -> None:
         async with Cluster(2, auto_tls=True, peer_auto_tls=True, unsafe_no_fsync=True) as cluster:
-            server, writers = cluster.servers[0], []
-            url, ca_file = urlsplit(server.client_url), server.data_dir / "fixtures/client/cert.pem"
+            server = cluster.servers[0]
+            writers = []
+            url = urlsplit(server.client_url)
+            ca_file = server.data_dir / "fixtures/client/cert.pem"
             for protocol, data in (
                 ("http/1.1", b"GET /version HTTP/1.1\r\nHost: localhost\r\n\r\n"),
                 ("h2", b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\4\0\0\0\0\0"),

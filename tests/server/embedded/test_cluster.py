@@ -56,7 +56,8 @@ def test_separate_servers_form_a_cluster() -> None:
 
 def test_a_member_can_be_killed_paused_and_restarted() -> None:
     with Cluster(unsafe_no_fsync=True) as cluster:
-        urls, leader = cluster.client_urls, find_leader(*cluster.servers)
+        urls = cluster.client_urls
+        leader = find_leader(*cluster.servers)
         control.kill(leader)
         assert not control.status(leader).is_running
         put(find_leader(*cluster.servers), "a")

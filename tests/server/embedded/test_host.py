@@ -93,7 +93,9 @@ def test_many_servers_leak_no_memory() -> None:
 
     tracemalloc.start()
     try:
-        first, second, third = run(50), run(100), run(100)
+        first = run(50)
+        second = run(100)
+        third = run(100)
         # A leak shows in both runs, unlike the resizing of Python's table of interned strings.
         assert min(second - first, third - second) < 100 * 1000  # one member takes about 500 KB
     finally:

@@ -92,7 +92,8 @@ class Gate:
 
     def __init__(self, operation: str, part: str) -> None:
         self.is_reached = False
-        self._operation, self._part = operation, part
+        self._operation = operation
+        self._part = part
         self._opened = threading.Event()
 
     def enter(self, operation: str, path: str) -> None:
@@ -134,7 +135,8 @@ class SimulatedMember:
                 await asyncio.sleep(0.001)
 
     def propose(self, kind: int, request: V3Request) -> "asyncio.Future[Any]":
-        command, result = commands.Command(kind, request), asyncio.Future()
+        command = commands.Command(kind, request)
+        result = asyncio.Future()
         self.replica.proposer.propose(KEYS, command, command.encode(), result)
         return result
 
@@ -190,7 +192,8 @@ class SimulatedMember:
         return set().union(*[names for _, names in self._read_snapshots()[:2]])
 
     def _read_snapshots(self) -> list[tuple[int, set[str]]]:
-        snapshots, found = self.storage.snapshots, []
+        snapshots = self.storage.snapshots
+        found = []
         for each in snapshots.listing().snapshots:
             with SnapshotReader(snapshots.files, each.path, snapshots.store_id) as reader:
                 numbers = {state.number for state in read_manifest(reader)}
@@ -219,7 +222,8 @@ async def running(
     data_dir = DataDir.open(disk, DATA)
     try:
         member = SimulatedMember(disk, config, await start_up(config, data_dir))
-        replica, status = member.replica, member.replica.driver.status
+        replica = member.replica
+        status = member.replica.driver.status
         replica.start(ReplicaCallbacks(lambda _: True, lambda: None, lambda _: None))
         try:
             while status.role is not Role.LEADER:

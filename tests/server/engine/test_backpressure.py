@@ -40,7 +40,8 @@ async def test_apply_waits_for_a_stalled_writer(monkeypatch: pytest.MonkeyPatch)
         gate = member.disk.block("write", ".versions")
         try:
             await member.fill(b"a", 4, VALUE_BYTES)
-            waiting, status = member.put(b"b", 10), member.replica.driver.status
+            waiting = member.put(b"b", 10)
+            status = member.replica.driver.status
             await member.until(lambda: status.commit > status.applied)
             assert await count_applies(member, monkeypatch) < 50
             assert not waiting.done()
@@ -71,7 +72,9 @@ async def test_an_entry_waits_for_a_stalled_read(monkeypatch: pytest.MonkeyPatch
 
 @in_loop
 async def test_on_a_slow_disk_the_queue_is_bounded_and_snapshots_complete() -> None:
-    disk, sizes, snapshots = Disk(), [], set()
+    disk = Disk()
+    sizes = []
+    snapshots = set()
     async with running(disk, snapshot_count=5) as member:
         disk.before = lambda _, path: time.sleep(0.01 if path.endswith(".versions") else 0)
         while len(snapshots) < 3 or len(sizes) < 30:

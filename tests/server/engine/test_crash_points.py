@@ -31,12 +31,15 @@ class Recording:
     def __init__(self, member: SimulatedMember, survival: float | None, *, is_kill: bool) -> None:
         self.digests = [member.keys.digest()]
         self.crashes: list[Crash] = []
-        self._member, self._survival, self._is_kill = member, survival, is_kill
+        self._member = member
+        self._survival = survival
+        self._is_kill = is_kill
         member.disk.files.on_operation = self._copy
 
     def _copy(self, operation: str, path: str) -> None:
         if operation in CHANGES:
-            disk, count = self._member.disk, len(self.digests)
+            disk = self._member.disk
+            count = len(self.digests)
             files = disk.killed() if self._is_kill else disk.files.crash(self._survival)
             self.crashes.append(Crash(f"{operation} {path}", files, count))
 
@@ -111,7 +114,8 @@ async def test_a_crash_loses_nothing_and_leaks_no_file(
     is_kill: bool,
     survival: float | None,
 ) -> None:
-    disk, level = Disk(), OLD_LEVEL if scenario is migrate else V3_ENGINE
+    disk = Disk()
+    level = OLD_LEVEL if scenario is migrate else V3_ENGINE
     async with running(disk, level, max_feature_level=level) as member:
         await asyncio.gather(member.fill(b"gone", 3, 100_000), member.fill(b"kept", 3, 2_000))
         await member.snapshot()

@@ -66,7 +66,8 @@ async def test_a_record_is_restored_from_another_copy(
         await member.put(KEY, size)
         await member.put(b"other", size)
         await member.snapshot()
-        checksum, (path, offset, record_size) = await compute_checksum(member.keys), locate(member)
+        checksum = await compute_checksum(member.keys)
+        (path, offset, record_size) = locate(member)
         intact = member.disk.files.peek(path)
         flip(member.disk, path, offset if is_in_checksum else offset + record_size - 1)
         assert await compute_checksum(member.keys) == checksum
@@ -91,8 +92,10 @@ async def test_any_flipped_bit_of_a_record_is_repaired_or_named(
         await member.put(b"small", 10)
         await member.delete(b"small")
         await member.snapshot()
-        checksum, (path, _, large_size) = await compute_checksum(member.keys), locate(member)
-        files, directory = member.disk.files, member.runner.directory
+        checksum = await compute_checksum(member.keys)
+        (path, _, large_size) = locate(member)
+        files = member.disk.files
+        directory = member.runner.directory
         intact = files.peek(path)
         for bit in range(0, 8 * len(intact), step):
             flip(member.disk, path, bit >> 3, 1 << (bit & 7))
@@ -116,7 +119,8 @@ async def test_the_log_yields_the_value_of_the_right_revision() -> None:
             put = rpc.RequestOp(request_put=rpc.PutRequest(key=KEY, value=value))
             await txn(member, success=[put])
         await member.snapshot()
-        checksum, (path, offset, size) = await compute_checksum(member.keys), locate(member, 1)
+        checksum = await compute_checksum(member.keys)
+        (path, offset, size) = locate(member, 1)
         flip(member.disk, path, offset + size - 1)
         assert await compute_checksum(member.keys) == checksum
 
@@ -165,7 +169,8 @@ async def test_a_damaged_compacted_record_is_rewritten_away() -> None:
         member.keys.store.engine.files[0].is_sealed = True
         await discard_gone(member)
         await member.snapshot()
-        digest, (path, offset, _) = member.keys.digest(), locate(member, 1)
+        digest = member.keys.digest()
+        (path, offset, _) = locate(member, 1)
     flip(disk, path, offset + 100)
     async with running(disk) as member:
         await member.release_files()
@@ -317,7 +322,8 @@ async def test_the_check_before_a_proposal_reads_every_value_of_a_range() -> Non
         await member.fill(b"before", 40, 600)
         await member.snapshot()
         damage_value(member)
-        store, member.disk.is_cache_cold = member.keys.store, True
+        store = member.keys.store
+        member.disk.is_cache_cold = True
         await finish(load_live_values(store, [KeyInterval(b"a", KEY)], WorkBudget()))
         with pytest.raises(UnreadableVersionError):
             await finish(load_live_values(store, [KeyInterval(b"a", b"z")], WorkBudget()))

@@ -34,7 +34,8 @@ async def test_a_full_disk_postpones_the_versions_and_the_snapshot(
         await member.begin_snapshot()
         await member.until(lambda: "postponed the snapshot" in caplog.text)
         await member.put(b"b", 10_000)
-        disk.before, member.replica.snapshotter._retry_s = None, 0.0
+        disk.before = None
+        member.replica.snapshotter._retry_s = 0.0
         await member.snapshot()
         digest = member.keys.digest()
     async with running(Disk(disk.files.crash(0.0))) as member:
@@ -56,7 +57,8 @@ async def test_a_failed_write_stops_the_member_and_loses_nothing(
     disk = Disk()
     async with running(disk) as member:
         await member.put(b"a", 10_000)
-        digest, disk.before = member.keys.digest(), fail
+        digest = member.keys.digest()
+        disk.before = fail
         await member.begin_snapshot()
         await member.until(lambda: member.failures)
     assert VERSIONS in str(member.failures[0])
@@ -76,7 +78,8 @@ async def test_a_stop_waits_for_the_job_in_progress(operation: str, part: str) -
     async with running(disk) as member:
         await add_sparse_file(member, b"a")
         await discard_gone(member)
-        digest, gate = member.keys.digest(), disk.block(operation, part)
+        digest = member.keys.digest()
+        gate = disk.block(operation, part)
         await member.until(lambda: gate.is_reached)
         asyncio.get_running_loop().call_later(0.01, gate.open)
     assert not member.failures
@@ -93,12 +96,14 @@ async def test_a_restart_falls_back_to_the_previous_snapshot(is_snapshot_damaged
     disk = Disk()
     async with running(disk) as member:
         await add_sparse_file(member, b"a")
-        previous, before = member.storage.snapshot_meta(), member.version_names()
+        previous = member.storage.snapshot_meta()
+        before = member.version_names()
         await discard_gone(member)
         member.runner.rewriter.check()
         await member.until(lambda: member.runner.rewriter.rewritten_bytes, ticks=False)
         await member.snapshot()
-        digest, path = member.keys.digest(), member.storage.snapshots.listing().snapshots[0].path
+        digest = member.keys.digest()
+        path = member.storage.snapshots.listing().snapshots[0].path
         if not is_snapshot_damaged:
             path = f"{VERSIONS}/{versions_name(member.keys.store.engine.files[0].number)}"
     async with running(disk) as member:  # a restart keeps the files of both snapshots

@@ -53,7 +53,8 @@ class SingleFileReader:
 
 @pytest.fixture
 def single() -> Iterator[SingleFileReader]:
-    before, made = set(threading.enumerate()), SingleFileReader()
+    before = set(threading.enumerate())
+    made = SingleFileReader()
     yield made
     made.reader.close()
     assert set(threading.enumerate()) <= before
@@ -66,7 +67,8 @@ def test_cached_data_needs_no_thread(single: SingleFileReader) -> None:
 
 
 def test_a_stalled_disk_occupies_a_limited_number_of_threads(single: SingleFileReader) -> None:
-    before, gate = set(threading.enumerate()), single.disk.block("read", NAME)
+    before = set(threading.enumerate())
+    gate = single.disk.block("read", NAME)
     for offset in range(3 * THREADS_MAX):
         single.miss(offset)
         single.reader.wait()
@@ -115,7 +117,8 @@ def test_a_failed_read_stops_the_member(single: SingleFileReader) -> None:
     def fail(*_: str) -> None:
         raise OSError(errno.EIO, "Input/output error")
 
-    single.disk.before, single.disk.is_cache_cold = fail, False
+    single.disk.before = fail
+    single.disk.is_cache_cold = False
     with pytest.raises(FatalError, match=NAME) as raised:
         single.retry(lambda: single.read(0))
     assert single.failures == [raised.value]

@@ -60,7 +60,9 @@ class Original:
 
     def __init__(self, seed: int, *, has_transactions: bool = True, age: int = 0) -> None:
         """`age` is the number of compacted versions before each file."""
-        random, session, disk = Random(seed), Session(), MemoryDisk(Random(seed), 0.0)
+        random = Random(seed)
+        session = Session()
+        disk = MemoryDisk(Random(seed), 0.0)
         keys = session.keys
         for count in (12, 8, 6):
             if age:
@@ -192,10 +194,12 @@ def test_lost_indexes_are_derived_beyond_32_bits(seed: int, age: int) -> None:
 
 @pytest.mark.parametrize("seed", range(4))
 def test_truncated_records_are_restored_unless_a_retained_value_is_lost(seed: int) -> None:
-    original, outcomes = Original(seed), set()
+    original = Original(seed)
+    outcomes = set()
     intact, directory = original.load("", None)
     for file in intact.engine.files:
-        state, name = file.state(file.end), f"{file.number:016x}.versions"
+        state = file.state(file.end)
+        name = f"{file.number:016x}.versions"
         listed = list(rebuilding.read_index(directory, state))
         for at, (record, _, _) in enumerate(listed):
             damaged = original.parts[name][: record.offset + 5] if at else None

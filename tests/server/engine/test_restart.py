@@ -32,7 +32,8 @@ async def test_a_restart_frees_the_tail_before_it_writes_it_again() -> None:
         await member.snapshot()
         covered = _contents(disk)
         await _fill_and_write(member, b"b", 4)
-        digest, size_bytes = member.keys.digest(), sum(map(len, _contents(disk).values()))
+        digest = member.keys.digest()
+        size_bytes = sum(map(len, _contents(disk).values()))
 
     def check_freed(operation: str, path: str) -> None:
         if operation == "create" and path.endswith(".versions"):

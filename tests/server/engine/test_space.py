@@ -99,7 +99,8 @@ async def test_a_failed_rewrite_leaves_no_file_and_is_retried(
         member.disk.before = fail
         await member.until(lambda: "is not released yet" in caplog.text)
         await member.until(lambda: member.version_names() == member.store_names())
-        member.disk.before, member.runner.rewriter._retry_s = None, 0.0
+        member.disk.before = None
+        member.runner.rewriter._retry_s = 0.0
         await member.release_files()
     threads.shutdown()
 

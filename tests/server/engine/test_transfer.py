@@ -176,7 +176,8 @@ def restart(files: SimulatedFiles) -> tuple[DataDir, Store | None]:
     data_dir = DataDir.open(files, DATA, "")
     data_dir.versions.list_numbers()
     recovered, states = loading.load(data_dir, Limits(), restorers_of(data_dir))
-    storage, store = recovered.storage, states.get(KEYS)
+    storage = recovered.storage
+    store = states.get(KEYS)
     index = storage.snapshot_meta().index
     hold_snapshots(data_dir.versions, storage.snapshots, index, recovered.level, store)
     return data_dir, store
@@ -184,7 +185,8 @@ def restart(files: SimulatedFiles) -> tuple[DataDir, Store | None]:
 
 def contents(store: Store) -> tuple[object, ...]:
     """Return all retained versions, and the digest of the index, the leases and the revisions."""
-    versions, serial = [], 0
+    versions = []
+    serial = 0
     while serial < store.engine.queue.end:
         run = store.engine.read_run(serial, store.engine.queue.end)
         versions += zip(run.serials, run.sub_revisions, run.versions, strict=True)
@@ -202,7 +204,8 @@ def test_a_transfer_that_has_begun_ends_when_the_state_turns_out_to_be_wrong() -
 
 
 def test_the_follower_gets_the_same_store_without_the_dead_versions() -> None:
-    leader, follower = Leader(), Follower()
+    leader = Leader()
+    follower = Follower()
     follower.receive(leader.meta, leader.blocks())
     store = follower.install(leader.meta)
     assert contents(store) == contents(leader.store)
@@ -214,7 +217,8 @@ def test_the_follower_gets_the_same_store_without_the_dead_versions() -> None:
 
 
 def test_files_whose_versions_are_all_dead_are_not_sent() -> None:
-    leader, follower = Leader(), Follower()
+    leader = Leader()
+    follower = Follower()
     leader.write(command.DELETE_RANGE, rpc.DeleteRangeRequest(key=b"\0", range_end=b"\0"))
     leader.write(command.PUT, rpc.PutRequest(key=b"last"))
     leader.compact(leader.store.revision)
@@ -228,7 +232,9 @@ def test_files_whose_versions_are_all_dead_are_not_sent() -> None:
 @pytest.mark.parametrize("survival", [0.0, 0.5, 1.0])
 def test_a_crash_at_any_step_leaves_the_whole_snapshot_or_none_of_it(survival: float) -> None:
     leader = Leader()
-    blocks, expected, outcomes = list(leader.blocks()), contents(leader.store), set()
+    blocks = list(leader.blocks())
+    expected = contents(leader.store)
+    outcomes = set()
     for step in count():
         follower = Follower(step)
         follower.files.crash_at = follower.files.operation_count + step
@@ -252,7 +258,8 @@ def test_a_crash_at_any_step_leaves_the_whole_snapshot_or_none_of_it(survival: f
 
 
 def test_a_snapshot_that_cannot_fit_is_rejected_before_its_versions() -> None:
-    leader, follower = Leader(), Follower()
+    leader = Leader()
+    follower = Follower()
     follower.files.free_bytes = ROOM_BYTES_MIN + leader.store.size_bytes - 1
     blocks = leader.blocks()
     with pytest.raises(NoSpaceError, match="do not fit after receiving 0 bytes"):
@@ -271,7 +278,8 @@ def test_write_errors_are_fatal_for_the_receiver_except_a_full_disk(
         if operation == "write" and path.endswith(".index"):
             raise OSError(number, "failed")
 
-    leader, follower = Leader(), Follower()
+    leader = Leader()
+    follower = Follower()
     follower.files.on_operation = fail
     with pytest.raises(error):
         follower.receive(leader.meta, leader.blocks())
@@ -282,7 +290,8 @@ def test_write_errors_are_fatal_for_the_receiver_except_a_full_disk(
 
 
 def test_a_transfer_fails_rather_than_use_the_disk_space_reserved_for_the_log() -> None:
-    leader, follower = Leader(), Follower()
+    leader = Leader()
+    follower = Follower()
 
     def blocks() -> Iterator[Block]:
         for block in leader.blocks():
@@ -298,7 +307,9 @@ def test_a_transfer_fails_rather_than_use_the_disk_space_reserved_for_the_log() 
 def _mutate(random: Random, item_count: int, data: bytes) -> tuple[int, bytes]:
     """Change a block of versions in one place."""
     columns = msgpack.unpackb(data)
-    column, at, way = random.choice(columns), random.randrange(item_count), random.randrange(7)
+    column = random.choice(columns)
+    at = random.randrange(item_count)
+    way = random.randrange(7)
     if way == 0:
         return item_count + random.choice([-item_count, -1, 1, 10**6]), data
     if way == 1:
@@ -322,7 +333,8 @@ def _mutate(random: Random, item_count: int, data: bytes) -> tuple[int, bytes]:
 
 def test_malformed_versions_are_rejected_and_leave_nothing_behind() -> None:
     """Some changes yield another valid store, which must then be readable and survive a restart."""
-    leader, rejected_count = Leader(), 0
+    leader = Leader()
+    rejected_count = 0
     *rows, (kind, machine, item_count, data), _ = leader.blocks()
     for seed in range(300):
         follower = Follower()
@@ -375,8 +387,11 @@ def test_a_block_exceeds_twice_the_batch_size_only_if_it_holds_one_version(sizes
 
 
 def test_the_sender_keeps_files_that_its_store_has_dropped_until_it_is_done() -> None:
-    leader, follower = Leader(), Follower()
-    expected, meta, blocks = contents(leader.store), leader.meta, leader.blocks()
+    leader = Leader()
+    follower = Follower()
+    expected = contents(leader.store)
+    meta = leader.meta
+    blocks = leader.blocks()
     next(blocks)
     leader.compact(leader.store.revision)
     leader.snapshot(50)
@@ -419,7 +434,8 @@ def test_damage_that_the_sender_finds_is_fatal(suffix: str) -> None:
 
 @pytest.mark.parametrize("has_log_caught_up", [True, False])
 def test_a_snapshot_that_raft_ignores_releases_its_files(has_log_caught_up: bool) -> None:
-    leader, follower = Leader(), Follower()
+    leader = Leader()
+    follower = Follower()
     follower.receive(leader.meta, leader.blocks())
     follower.received.note_applied(leader.meta.index - 1)
     assert len(follower.version_names()) == 2
@@ -431,8 +447,10 @@ def test_a_snapshot_that_raft_ignores_releases_its_files(has_log_caught_up: bool
 
 
 def test_a_snapshot_can_be_installed_after_a_later_one_has_arrived() -> None:
-    leader, follower = Leader(), Follower()
-    first, expected = leader.meta, contents(leader.store)
+    leader = Leader()
+    follower = Follower()
+    first = leader.meta
+    expected = contents(leader.store)
     follower.receive(first, leader.blocks())
     leader.write(command.PUT, rpc.PutRequest(key=b"later"))
     leader.snapshot(50)
@@ -444,7 +462,8 @@ def test_a_snapshot_can_be_installed_after_a_later_one_has_arrived() -> None:
 
 
 def test_a_duplicate_snapshot_is_rejected_while_the_first_awaits_installation() -> None:
-    leader, follower = Leader(), Follower()
+    leader = Leader()
+    follower = Follower()
     follower.receive(leader.meta, leader.blocks())
     with pytest.raises(PeerError, match="at index 40 is already being installed"):
         follower.receive(leader.meta, leader.blocks())
@@ -455,7 +474,8 @@ def test_a_duplicate_snapshot_is_rejected_while_the_first_awaits_installation() 
 
 @pytest.mark.parametrize("is_released", [True, False])
 def test_a_copy_that_arrives_after_the_installation_does_not_harm_a_restart(is_released) -> None:
-    leader, follower = Leader(), Follower()
+    leader = Leader()
+    follower = Follower()
     follower.receive(leader.meta, leader.blocks())
     installed = follower.install(leader.meta)
     follower.receive(leader.meta, leader.blocks())
@@ -472,12 +492,14 @@ def test_a_copy_that_arrives_after_the_installation_does_not_harm_a_restart(is_r
 
 def test_a_replaced_store_is_freed_in_steps_once_its_last_reader_is_done() -> None:
     async def test() -> None:
-        store, disposal = Store(), Disposal(pytest.fail)
+        store = Store()
+        disposal = Disposal(pytest.fail)
         for number in range(129 * PARTS_PER_STEP):
             store.put(b"%06d" % number, b"", 0)
         disposal.add(store)
         (remains,) = disposal._waiting
-        part_count, counts = len(remains.parts), set()
+        part_count = len(remains.parts)
+        counts = set()
         for has_reader in (True, False):
             disposal.check()
             while disposal.job.is_running:
@@ -532,7 +554,8 @@ def test_an_ignored_snapshot_does_not_displace_the_fallback_snapshot() -> None:
 
 
 def test_a_second_copy_of_an_installed_snapshot_does_not_replace_it_at_a_restart() -> None:
-    leader, follower = Leader(), Follower()
+    leader = Leader()
+    follower = Follower()
     follower.receive(leader.meta, leader.blocks())
     store = follower.install(leader.meta)
     follower.receive(leader.meta, leader.blocks())

@@ -15,7 +15,8 @@ PASSING = ("if it has only just failed", "the cluster has changed")
 
 def run_here(_member, *arguments, typed=""):
     """Like `run` for `recover`, but without the cost of a process."""
-    output, stdin = io.StringIO(), io.TextIOWrapper(io.BytesIO(typed.encode()))
+    output = io.StringIO()
+    stdin = io.TextIOWrapper(io.BytesIO(typed.encode()))
     with redirect_stdout(output), redirect_stderr(output), patch("sys.stdin", stdin):
         return command.run(COMMAND, arguments, lambda _flags: None), output.getvalue()
 

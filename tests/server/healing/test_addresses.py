@@ -188,7 +188,8 @@ def test_recover_consults_a_survivor_whose_new_address_is_not_registered(tmp_pat
         flags = ("--accept-data-loss", f"--confirm-stopped={c.name},{d.name}")
         code, output = recover(a, *flags)
         if "has a more recent log" in output:
-            a, (code, output) = b, recover(b, *flags)
+            a = b
+            (code, output) = recover(b, *flags)
         assert code == 0, output
         assert keys_of(a) == KEYS
 
@@ -205,7 +206,8 @@ class Pod(ClusterMember):
 
 @pytest.mark.soak
 def test_members_find_each_other_through_one_dns_name_with_tls(tmp_path):
-    authority, port = Authority(tmp_path), free_port()
+    authority = Authority(tmp_path)
+    port = free_port()
     first, second, third = ([f"127.0.{net}.{host}" for host in (2, 3, 4)] for net in (8, 9, 10))
     # The second addresses are not in the certificate, so only the name can verify them.
     pair = authority.issue("peer", "peer", dns=("etcd.test",), ips=(*first, *third, "127.0.0.1"))

@@ -61,7 +61,8 @@ def test_equal_changes_have_equal_samples():
     ids=["v2 value", "v3 value"],
 )
 def test_another_value_changes_only_the_checksum_of_the_changes(make):
-    right, diverged = Copy().set().put().last, make().last
+    right = Copy().set().put().last
+    diverged = make().last
     assert diverged.changes != right.changes
     assert diverged._replace(changes=right.changes) == right
 
@@ -76,7 +77,8 @@ def test_an_old_v2_value_counts_only_if_a_write_keeps_it():
 
 
 def test_the_totals_reveal_a_difference_without_a_whole_window():
-    right, diverged = Copy(applied=7).note(), Copy(applied=7).note()
+    right = Copy(applied=7).note()
+    diverged = Copy(applied=7).note()
     assert right.last == diverged.last == Sample(8, right.last.state)
     diverged.keys.store.leases.add(Lease(1, 60, 1))
     assert diverged.last.state != right.last.state
@@ -98,7 +100,8 @@ def test_the_lineage_that_a_restore_has_written_does_not_count():
 
 
 def test_a_snapshot_invalidates_only_its_own_window():
-    whole, installing = Copy().put().put(), Copy().put()
+    whole = Copy().put().put()
+    installing = Copy().put()
     store = Store()
     for _ in range(3):
         store.put(b"key", b"new", 0)
@@ -117,7 +120,8 @@ def test_a_snapshot_invalidates_only_its_own_window():
 
 
 def test_a_window_with_skipped_entries_has_only_the_totals():
-    whole, skipping = Copy().note().note().note(), Copy().note()
+    whole = Copy().note().note().note()
+    skipping = Copy().note()
     skipping.applied += 1
     assert skipping.note().last == Sample(3, whole.last.state)
 
@@ -138,7 +142,8 @@ def test_only_the_start_of_a_large_v2_value_counts():
 
 
 def test_values_that_the_history_has_dropped_count_as_in_earlier_releases():
-    copy, expected = Copy(), 0
+    copy = Copy()
+    expected = 0
     for number in range(120):
         value = bytes([number]) * (400_000 if number % 7 else 20_000 + number)
         expected = zlib.crc32(b"/1/key" + value[: 64 * 1024], expected)

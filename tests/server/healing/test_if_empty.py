@@ -66,7 +66,8 @@ def test_after_all_disks_are_lost_one_member_restores_with_the_operators_consent
 
 @pytest.mark.soak
 def test_a_single_member_waits_for_its_backup_and_resumes_a_restore(tmp_path):
-    backup, away = tmp_path / "backup", tmp_path / "away"
+    backup = tmp_path / "backup"
+    away = tmp_path / "away"
     with HealingCluster(tmp_path, 1, f"--backup-url={backup}") as cluster:
         (member,) = cluster.start().members
         lose_all_disks(cluster)

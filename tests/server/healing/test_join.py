@@ -40,7 +40,8 @@ TOKEN = "0123456789abcdef" * 4
 def test_a_single_member_grows_to_its_size_and_a_standby_takes_over(tmp_path):
     with HealingCluster(tmp_path, 1, size=3) as cluster:
         first = cluster.start().members[0]
-        second, third = cluster.launch_another(), cluster.launch_another()
+        second = cluster.launch_another()
+        third = cluster.launch_another()
         cluster.wait_for_voters([first, second, third])
         standby = cluster.launch_another()
         wait_for_reason(standby, "not supported for learner")
@@ -99,7 +100,8 @@ def test_a_rolling_restart_adopts_join(tmp_path):
 
 
 def test_joining_needs_the_token_which_is_never_sent(tmp_path):
-    path, other = tmp_path / "token", tmp_path / "other"
+    path = tmp_path / "token"
+    other = tmp_path / "other"
     path.write_text(f"{TOKEN}\n")
     with HealingCluster(tmp_path, 1, size=2) as cluster, socket.socket() as listener:
         first = cluster.members[0]
@@ -297,7 +299,9 @@ def test_one_dns_name_lists_all_members(tmp_path, scheme):
         cluster.seeds = [f"{scheme}://etcd.test:{port}"]
         for name in ("m1", "m2", "m3"):
             pod = Pod(Kind.ETCDPY, tmp_path / name, *cluster.options, name=name)
-            pod.scheme, pod.peer_port, pod.resolv_conf = scheme, port, names.resolv_conf
+            pod.scheme = scheme
+            pod.peer_port = port
+            pod.resolv_conf = names.resolv_conf
             cluster.configure(pod)
             cluster.members.append(pod)
         first = cluster.members[0]

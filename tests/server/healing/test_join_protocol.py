@@ -68,7 +68,9 @@ def mutate(value, rng):
 
 @pytest.mark.parametrize("message", [REQUEST, *RESPONSES], ids=["request", "ok", "joiner", "wait"])
 def test_a_mutated_message_is_rejected_or_can_be_forwarded(message):
-    kind, body, rng = type(message), message.encode(), random.Random(0)
+    kind = type(message)
+    body = message.encode()
+    rng = random.Random(0)
     assert kind.decode(body) == message
     bodies = [b"[" * 100_000, b"9" * 5_000, *(body[:end] for end in range(0, len(body), 7))]
     for _ in range(400):

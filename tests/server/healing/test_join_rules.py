@@ -28,8 +28,10 @@ from tests.server.healing.views import (
 
 ALL = Consent(may_replace=True, may_add=True, is_trusted=True)
 #: Member 3 is down, and a joiner at its address sends a request.
-LOST, WIPED = view_of(*VOTERS, down=(3,)), request_of(3)
-SIZED, NEWCOMER = view_of(*VOTERS, size=3), request_of(4, size=3)
+LOST = view_of(*VOTERS, down=(3,))
+WIPED = request_of(3)
+SIZED = view_of(*VOTERS, size=3)
+NEWCOMER = request_of(4, size=3)
 
 
 def respond(
@@ -57,7 +59,8 @@ def successor(old: Member, **fields: Any) -> Member:
 
 
 def test_one_change_replaces_a_voter_by_a_learner_that_is_bound_to_the_new_store() -> None:
-    decision, tree = respond(WIPED._replace(loss=Loss.DAMAGED), LOST), tree_of(LOST)
+    decision = respond(WIPED._replace(loss=Loss.DAMAGED), LOST)
+    tree = tree_of(LOST)
     new_id = decision.change.member_id
     assert (decision.action, decision.change.term) == (Action.REPLACE, TERM)
     assert decision.detail.endswith("because its store is damaged")
@@ -75,7 +78,8 @@ def test_a_replacement_keeps_the_registered_urls() -> None:
 
 
 def test_an_operator_who_removes_the_member_first_takes_precedence() -> None:
-    decision, tree = respond(WIPED, LOST), tree_of(LOST)
+    decision = respond(WIPED, LOST)
+    tree = tree_of(LOST)
     assert apply_silently(tree, change_to_remove(3)) is None
     assert apply_silently(tree, decision.change) is not None
     assert ([one.id for one in list_members(tree)], removals(tree)) == ([1, 2], {3: ""})
@@ -134,7 +138,8 @@ def test_a_reason_is_final_only_if_it_holds_for_the_leader() -> None:
 
 def test_a_newcomer_joins_as_a_learner_even_while_a_voter_is_down() -> None:
     view = view_of(*VOTERS, down=(3,), size=3)
-    decision, tree = respond(NEWCOMER, view), tree_of(view)
+    decision = respond(NEWCOMER, view)
+    tree = tree_of(view)
     assert (decision.action, decision.change.term) == (Action.ADD, TERM)
     assert apply_silently(tree, decision.change) is None
     assert [one.is_learner for one in list_members(tree)] == [False, False, False, True]
@@ -160,7 +165,8 @@ def test_a_joiner_may_lose_its_id_before_it_learns_of_it() -> None:
 
 
 def test_a_member_is_repaired_at_most_three_times_a_day() -> None:
-    recent, old = NOW_UNIX_S - REPAIRS_PERIOD_S + 1, NOW_UNIX_S - REPAIRS_PERIOD_S
+    recent = NOW_UNIX_S - REPAIRS_PERIOD_S + 1
+    old = NOW_UNIX_S - REPAIRS_PERIOD_S
     third = voter(3, is_managed=True, repairs=(old, recent, recent))
     assert successor(third).repairs == (recent, recent, NOW_UNIX_S)
     view = lost(voter(3, is_managed=True, repairs=(recent,) * 3))
@@ -189,7 +195,8 @@ def test_a_member_that_has_never_had_a_store_keeps_its_id() -> None:
 
 
 def test_a_member_that_may_have_had_a_store_gets_a_new_id() -> None:
-    unnamed, stores = lost(voter(3, name="")), {1: b"1", 2: b"2"}
+    unnamed = lost(voter(3, name=""))
+    stores = {1: b"1", 2: b"2"}
     assert respond(WIPED, unnamed._replace(stores=stores | {3: b"3"})).change.replaces == 3
     assert respond(WIPED, LOST._replace(stores=stores | {3: b""})).change.replaces == 3
     assert respond(WIPED._replace(former_id=3), unnamed).change.replaces == 3

@@ -26,13 +26,15 @@ BODY = JoinRequest(bytes(range(16)), "m", ("http://127.0.0.1:1",), (), LATEST).e
 
 def ask_waiting_member(directory, scheme, body, headers=None, **settings):
     """Return the response of a member that waits for a second founder."""
-    files, url = Files.make(directory), f"{scheme}://127.0.0.1:{free_port()}"
+    files = Files.make(directory)
+    url = f"{scheme}://127.0.0.1:{free_port()}"
     settings |= {"peer_cert_file": files.server.cert, "peer_key_file": files.server.key}
     if settings.get("peer_client_cert_auth"):
         settings["peer_trusted_ca_file"] = files.authority.path
     seeds = f"{url},{scheme}://127.0.0.1:{free_port()}"
     server = Server(listen_peer_urls=url, join=seeds, cluster_size=2, **settings)
-    tls, responses = files.context() if scheme == "https" else None, []
+    tls = files.context() if scheme == "https" else None
+    responses = []
 
     def has_responded():
         with suppress(*UNANSWERED), Connection(url, DEADLINE_S, tls) as connection:
@@ -66,7 +68,8 @@ def test_a_member_without_a_token_rejects_a_request_that_was_masked_with_one(tmp
 
 
 def test_a_response_hides_the_store_id_from_those_who_lack_the_token(tmp_path):
-    token, body = b"0123456789abcdef", f'{{"masked": {BODY}}}'
+    token = b"0123456789abcdef"
+    body = f'{{"masked": {BODY}}}'
     (tmp_path / "token").write_bytes(token)
     headers = {PROOF: prove(token, body.encode())}
     response = ask_waiting_member(

@@ -78,7 +78,8 @@ def test_a_silent_member_prevents_the_founding() -> None:
 @pytest.mark.parametrize("seeds", [URLS, DNS_NAME])
 def test_a_founder_says_how_to_stop_waiting_for_a_retired_machine(seeds: tuple[str, ...]) -> None:
     requests = [founder(number, seeds=seeds) for number in (1, 2, 3)]
-    joiner, responses = Joiner(requests[0], "token"), responses_of(*requests) | {url_of(4): DOWN}
+    joiner = Joiner(requests[0], "token")
+    responses = responses_of(*requests) | {url_of(4): DOWN}
     joiner.on_dial([url_of(4)], is_sole=False)
     reason = reason_of(joiner.decide(responses, 0))
     assert f"({url_of(4)}: {DOWN}); start them" in reason
@@ -110,7 +111,8 @@ def test_a_member_that_dns_omits_still_counts_for_a_while() -> None:
 
 def test_an_invitation_is_followed_only_while_all_founders_respond() -> None:
     """Member 3 may have run a cluster with this one's earlier store, which member 1 has missed."""
-    joiner, responses = Joiner(founder(2), "token"), {url_of(1): INVITATION}
+    joiner = Joiner(founder(2), "token")
+    responses = {url_of(1): INVITATION}
     assert f"{url_of(3)}: not asked yet" in reason_of(joiner.decide(responses, 0))
     assert url_of(3) in joiner.urls
     assert DOWN in reason_of(joiner.decide(responses | {url_of(3): DOWN}, 0))
@@ -118,7 +120,8 @@ def test_an_invitation_is_followed_only_while_all_founders_respond() -> None:
 
 
 def test_a_running_cluster_takes_precedence() -> None:
-    accepted, rejected = JoinResponse(Verdict.ACCEPTED), JoinResponse(Verdict.REJECTED)
+    accepted = JoinResponse(Verdict.ACCEPTED)
+    rejected = JoinResponse(Verdict.REJECTED)
     final = NO_LEADER._replace(reason="from the leader", is_final=True)
     responses: dict[str, JoinResponse | str] = {url_of(1): INVITATION}
     for number, best in enumerate((NO_LEADER, final, accepted, rejected), 3):

@@ -140,7 +140,8 @@ def test_members_that_have_met_need_no_common_token(cluster, tmp_path):
 
 
 def test_a_recorded_join_response_confirms_nobody():
-    body, recorded = JoinResponse(Verdict.WAIT).encode(), []
+    body = JoinResponse(Verdict.WAIT).encode()
+    recorded = []
 
     def respond(sent: bytes):
         recorded.append({PROOF: prove(TOKEN, body, sent)})

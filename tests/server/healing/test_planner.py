@@ -187,7 +187,8 @@ def test_the_leader_reports_what_each_member_waits_for() -> None:
 
 def test_a_decision_names_its_term_and_survives_the_wire() -> None:
     for view in (REPAIRING, FAILING_OVER):
-        change, tree = with_token(plan_after(1e3, view).change, b"token"), tree_of(view)
+        change = with_token(plan_after(1e3, view).change, b"token")
+        tree = tree_of(view)
         assert change.term == TERM
         check_data(encode_conf_change(change))
         assert apply_silently(tree, change) is None
@@ -204,7 +205,8 @@ def test_a_decision_names_its_term_and_survives_the_wire() -> None:
     ],
 )
 def test_a_decision_has_no_effect_after_another_change(first: ConfChange) -> None:
-    tree, eviction = tree_of(FAILING_OVER), plan_after(1e3, FAILING_OVER).change
+    tree = tree_of(FAILING_OVER)
+    eviction = plan_after(1e3, FAILING_OVER).change
     assert apply_silently(tree, first) is None
     before = list_members(tree)
     assert apply_silently(tree, eviction) is MembershipFailure.OUTDATED

@@ -115,7 +115,8 @@ def test_two_of_three_disks_are_lost(tmp_path):
             assert (code, output.split()[-1]) == (1, "--confirm-stopped=m2,m3")
         assert "recovering" not in a.log_text()
 
-        own_id, pid = a.id, a.pid
+        own_id = a.id
+        pid = a.pid
         code, output = recover(a, ACCEPT, typed="yes\n", runner=run)
         assert (code, f"with the data of revision {revision}." in output) == (0, True)
         cluster.wait_for_voters(cluster.members)
@@ -168,7 +169,8 @@ def test_a_backup_with_later_writes_is_pointed_out_and_keeps_them(tmp_path):
 
 
 def test_a_deposed_leader_with_a_longer_log_is_still_behind_the_backup(tmp_path):
-    backup, unreplicated_count = tmp_path / "backup", 10
+    backup = tmp_path / "backup"
+    unreplicated_count = 10
     with Cluster(Kind.ETCDPY, tmp_path, 3, *TIMERS, f"--backup-url={backup}") as cluster:
         a, *lost = cluster.members
         a.options += ("--election-timeout=30000",)  # it keeps leading without its followers
@@ -281,7 +283,8 @@ def test_lost_members_that_return_rejoin_and_keep_the_writes_that_only_they_have
         for member in (b, c):
             assert keys_of(member) == [*KEYS, "/key/new"]
             member.wait_for_log("may have writes that this cluster lacks")
-        old_data, saved = b.data_dir / "member" / "set-aside" / "1", tmp_path / "saved.db"
+        old_data = b.data_dir / "member" / "set-aside" / "1"
+        saved = tmp_path / "saved.db"
         assert f"keys: {len(KEYS) + 1}\n" in run(b, "salvage", str(old_data), str(saved))[1]
 
 

@@ -17,7 +17,8 @@ def survey(voter_count, *running, learner_count=0, has_pending_change=False):
     """Return the survey by the first of the `running` members."""
     numbers = range(1, voter_count + learner_count + 1)
     members = [Member(n, (f"http://m{n}:1",), f"m{n}", (), n > voter_count) for n in numbers]
-    own, found = running[0], {one.member_id: one for one in running}
+    own = running[0]
+    found = {one.member_id: one for one in running}
     responses = {n: found.get(n, "refused") for n in numbers if n != own.member_id}
     return Survey(own, members, {n: f"store{n}" for n in numbers}, responses, has_pending_change)
 

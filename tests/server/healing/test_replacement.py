@@ -225,7 +225,8 @@ def test_a_member_that_is_restored_alone_waits(cluster, tmp_path):
 @pytest.mark.soak
 def test_a_log_directory_and_a_linked_member_directory_stay_in_use(cluster, tmp_path):
     a, b, _ = cluster.members
-    wal_dir, linked = tmp_path / "wal", tmp_path / "linked"
+    wal_dir = tmp_path / "wal"
+    linked = tmp_path / "linked"
     a.options += (f"--wal-dir={wal_dir}",)
     linked.mkdir()
     b.data_dir.mkdir()

@@ -73,7 +73,8 @@ def test_a_successor_that_has_lost_its_seat_takes_no_other():
 def test_a_repaired_standby_gets_no_seat(level):
     view = view_of(voter(1), voter(2), learner(4), SUCCESSOR, size=3, level=level)
     view = view._replace(connected={1, 2}, unix_s=NOW_UNIX_S + 1)
-    change, tree = respond_at(0, request_of(4, level=level), view).change, tree_of(view)
+    change = respond_at(0, request_of(4, level=level), view).change
+    tree = tree_of(view)
     check_data(encode_conf_change(change))
     assert apply_silently(tree, change) is None
     # An older release would not store the mark, so its data would differ.

@@ -95,10 +95,12 @@ DAMAGE: dict[str, tuple[RepairKind, Callable[[SimulatedMember], tuple[str, int |
 @pytest.mark.parametrize("damage", DAMAGE)
 @in_loop
 async def test_after_a_pass_a_restart_finds_no_damage(damage: str) -> None:
-    disk, (kind, find) = Disk(), DAMAGE[damage]
+    disk = Disk()
+    (kind, find) = DAMAGE[damage]
     async with running(disk) as member:
         await fill(member)
-        digest, (path, offset) = member.keys.digest(), find(member)
+        digest = member.keys.digest()
+        (path, offset) = find(member)
         if offset is None:
             disk.files.remove(path)
         else:
@@ -123,7 +125,8 @@ async def test_damage_that_the_page_cache_hides_is_repaired(monkeypatch, caplog)
     disk = Disk()
     async with running(disk) as member:
         await fill(member)
-        path, read = locate(member)[0], disk.files.read
+        path = locate(member)[0]
+        read = disk.files.read
 
         def read_disk(handle: int, offset: int, length: int) -> bytes:
             data = read(handle, offset, length)
@@ -145,10 +148,8 @@ async def test_unrepairable_damage_is_reported_and_the_pass_continues(monkeypatc
     async with running(Disk(), value_cache_bytes=0) as member:
         await fill(member)
         damage_value(member)
-        paths, snapshots = (
-            note_reads(member.disk, fail),
-            member.storage.snapshots.listing().snapshots,
-        )
+        paths = note_reads(member.disk, fail)
+        snapshots = member.storage.snapshots.listing().snapshots
         await scrub(member)
         assert member.scrubber.stats.failure_count == len(snapshots)
         assert (len(member.runner.directory.unreadable), member.start.data_dir.repairs) == (1, {})
@@ -187,10 +188,8 @@ async def test_large_frames_are_read_at_the_rate_limit_and_bypass_the_cache(monk
         await member.snapshot()
     async with running(disk) as member:
         await scrub(member)
-        stats, total_s = (
-            member.scrubber.stats,
-            sum(s for s in pauses_s if s < scrubber.IDLE_S),
-        )
+        stats = member.scrubber.stats
+        total_s = sum(s for s in pauses_s if s < scrubber.IDLE_S)
         assert stats.read_bytes > 4 * STEP_BYTES
         assert total_s == pytest.approx(stats.read_bytes / 2**20)
         assert (member.keys.store.engine.cache.size_bytes, member.start.data_dir.repairs) == (0, {})

@@ -13,7 +13,8 @@ def run(latencies_ms, seconds=700, *, every_s=1, **changes):
 
     Each argument but the times may be a function of the time.
     """
-    rule, transfers = SlowDiskRule(), []
+    rule = SlowDiskRule()
+    transfers = []
     for now_s in range(seconds):
         latencies = latencies_ms(now_s) if callable(latencies_ms) else latencies_ms
         for member_id, latency_ms in enumerate(latencies, 1):

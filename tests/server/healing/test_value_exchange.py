@@ -97,7 +97,8 @@ async def with_peers() -> AsyncIterator[Peers]:
 @in_loop
 async def test_a_copy_must_match_the_checksum_or_another_copy(caplog) -> None:
     async with with_peers() as peers:
-        member, right = peers.member, (Kind.FOUND, peers.version)
+        member = peers.member
+        right = (Kind.FOUND, peers.version)
         path, offset, _ = locate(member)
         intact = member.disk.files.peek(path)
         damage_value(member)
@@ -138,7 +139,8 @@ WRITES = {
 @in_loop
 async def test_apply_waits_for_an_absent_or_lagging_peer(write: str, caplog) -> None:
     async with with_peers() as peers:
-        member, driver = peers.member, peers.member.replica.driver
+        member = peers.member
+        driver = peers.member.replica.driver
         damage_value(member)
         peers.levels[2], peers.replies = ABSENT, {3: (Kind.LATER, b"")}
         outcome = WRITES[write](member)
@@ -168,7 +170,8 @@ async def test_apply_stops_the_member_if_no_peer_can_help(level: int, monkeypatc
 @in_loop
 async def test_a_decided_comparison_does_not_count_as_stuck() -> None:
     async with with_peers() as peers:
-        member, driver = peers.member, peers.member.replica.driver
+        member = peers.member
+        driver = peers.member.replica.driver
         damage_value(member)
         peers.levels = {2: ABSENT}
         for _ in range(2):  # the second time, the damage is already known
@@ -196,7 +199,9 @@ async def test_a_rewrite_resumes_after_a_late_repair(caplog) -> None:
 @in_loop
 async def test_a_member_serves_only_the_intact_version_of_that_revision() -> None:
     async with with_peers() as peers:
-        member, lacking, compacted = peers.member, (Kind.LACKING, b""), (Kind.COMPACTED, b"")
+        member = peers.member
+        lacking = (Kind.LACKING, b"")
+        compacted = (Kind.COMPACTED, b"")
         await member.put(b"queued", 1000)
         await member.compact()
         assert await peers.query(KEY, 2) == (Kind.FOUND, peers.version)

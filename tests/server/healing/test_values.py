@@ -180,7 +180,8 @@ def test_a_member_fetches_a_snapshot_if_its_peers_have_compacted_a_needed_value(
 ) -> None:
     with new_cluster(tmp_path) as cluster:
         fill(cluster)
-        leader, (behind, _) = cluster.leader(), cluster.followers()
+        leader = cluster.leader()
+        (behind, _) = cluster.followers()
         behind.stop()
         flip_values(behind, b"a")
         put_if_not_empty(leader, b"a")
@@ -271,5 +272,6 @@ def test_the_previous_release_opens_a_scrubbed_directory(tmp_path: Path) -> None
         put(member.start(DEADLINE_S), b"a", VALUES[b"a"])
         member.wait_for_log("finished scrubbing", deadline_s=DEADLINE_S)
         member.stop()
-        member.sources, member.constants = unpack_release(PREVIOUS), {}
+        member.sources = unpack_release(PREVIOUS)
+        member.constants = {}
         assert get(member.start(DEADLINE_S), b"a") == VALUES[b"a"]

@@ -34,7 +34,9 @@ class Grpc:
     """One gRPC connection. Calls are made with `token` unless they name another."""
 
     def __init__(self, actions, reader, writer):
-        self._actions, self._reader, self._writer = actions, reader, writer
+        self._actions = actions
+        self._reader = reader
+        self._writer = writer
         self._connection = ClientConnection(actions.name(), is_tls=False)
         self.token = b""
 
@@ -92,7 +94,8 @@ class Actions:
     """The clients of one member. Each method in `KINDS` is one kind of action."""
 
     def __init__(self, port, seed):
-        self._port, self.random = port, Random(seed)
+        self._port = port
+        self.random = Random(seed)
         self.root: Grpc  # stays open, because a connection can leak too
 
     def name(self):
@@ -203,7 +206,9 @@ class Actions:
         await self.http(200, "DELETE", key)
 
     async def v2_users(self):
-        name, password, admin = self.name(), self.name()[:72], [_JSON, _V2_ROOT]
+        name = self.name()
+        password = self.name()[:72]
+        admin = [_JSON, _V2_ROOT]
         role = {"role": name, "permissions": {"kv": {"read": [f"/{name}*"], "write": []}}}
         user = {"user": name, "password": password, "roles": [name]}
         await self.http(201, "PUT", f"/v2/auth/roles/{name}", json.dumps(role), admin)
@@ -215,7 +220,8 @@ class Actions:
         await self.http(200, "DELETE", f"/v2/auth/roles/{name}")
 
     async def v3_keys(self):
-        call, prefix = self.root.call, self.key()
+        call = self.root.call
+        prefix = self.key()
         span = {"key": prefix + b"/", "range_end": prefix + b"0"}
         keys = [b"%s/%d" % (prefix, n) for n in range(self.random.choice([2, 3, 20]))]
         await call("KV/Put", rpc.PutRequest(key=keys[0], value=self.value().encode()))
@@ -243,7 +249,9 @@ class Actions:
             await self.root.call("KV/DeleteRange", rpc.DeleteRangeRequest(key=key))
 
     async def _churn_watchers(self, client, call):
-        key, id_, choice = self.key(), self.random.getrandbits(40) + 9, self.random.choice
+        key = self.key()
+        id_ = self.random.getrandbits(40) + 9
+        choice = self.random.choice
         create = {"key": key, "watch_id": id_, "range_end": choice([b"", key + b"0"])}
         create |= {flag: choice([False, True]) for flag in ("prev_kv", "fragment")}
         create |= {"start_revision": choice([0, 10**9 + id_]), "filters": choice([[], [0], [1]])}
@@ -263,11 +271,14 @@ class Actions:
         await self._revoke(id_)
 
     async def locks(self):
-        name, holder, waiter = self.key(), await self._grant(), await self._grant()
+        name = self.key()
+        holder = await self._grant()
+        waiter = await self._grant()
         held = await self.root.call("Lock/Lock", lock.LockRequest(name=name, lease=holder))
         waiting = lock.LockRequest(name=name, lease=waiter)
         call = self.root.begin("Lock/Lock", waiting)
-        queued, state = rpc.RangeRequest(key=b"%s/%x" % (name, waiter)), self.random.getstate()
+        queued = rpc.RangeRequest(key=b"%s/%x" % (name, waiter))
+        state = self.random.getstate()
         while not rpc.RangeResponse.FromString(await self.root.call("KV/Range", queued)).count:
             self.random.setstate(state)  # the later actions must not depend on the number of polls
         if self.random.random() < 0.5:
@@ -280,7 +291,9 @@ class Actions:
         await self.root.call("Lock/Lock", waiting, fails=True)
 
     async def elections(self):
-        call, name, id_ = self.root.call, self.key(), await self._grant()
+        call = self.root.call
+        name = self.key()
+        id_ = await self._grant()
         won = await call("Election/Campaign", election.CampaignRequest(name=name, lease=id_))
         leader = election.CampaignResponse.FromString(won).leader
         observer = self.root.begin("Election/Observe", election.LeaderRequest(name=name))
@@ -292,7 +305,10 @@ class Actions:
         await self._revoke(id_)
 
     async def v3_users(self):
-        call, name, password, key = self.root.call, self.name(), self.name()[:72], self.key()
+        call = self.root.call
+        name = self.name()
+        password = self.name()[:72]
+        key = self.key()
         await call("Auth/RoleAdd", rpc.AuthRoleAddRequest(name=name))
         grant = rpc.AuthRoleGrantPermissionRequest(name=name, perm={"key": key})
         await call("Auth/RoleGrantPermission", grant)
@@ -318,7 +334,9 @@ class Actions:
         await self.http(400, "POST", "/v3/kv/range", f'{{"{self.name()}": ?}}', [])
 
     async def failures(self):
-        call, key, number = self.root.call, self.key(), 10**9 + self.ttl_s()
+        call = self.root.call
+        key = self.key()
+        number = 10**9 + self.ttl_s()
         await call("KV/Put", rpc.PutRequest(key=key, lease=number), fails=True)
         await call("KV/Range", rpc.RangeRequest(key=key, revision=number), fails=True)
         await call("KV/Range", rpc.RangeRequest(key=key), token=b"%s.1" % key, fails=True)

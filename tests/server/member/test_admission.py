@@ -22,7 +22,8 @@ BLANK = "blank"
 def admitter_of(monkeypatch, rounds):
     """Return member 1 of five and its replica. Each round has the responses of the other four."""
     replica = MagicMock(condition=Condition(), seen=[])
-    replica.initial.member_id, replica.initial.remotes = 1, ()
+    replica.initial.member_id = 1
+    replica.initial.remotes = ()
     replica.driver.status.term = 0
     transport = replica.transport
     transport.limits.backoff_min_s = transport.limits.backoff_max_s = 0

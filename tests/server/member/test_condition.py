@@ -22,7 +22,8 @@ def readiness_of(member: Member) -> Readiness:
 def test_a_member_is_starting_until_it_serves(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    start, seen = Member.start, []
+    start = Member.start
+    seen = []
 
     async def observe(member: Member, listeners: object) -> None:
         seen.append(await member.monitor.health.check("readyz", "linearizable_read"))
@@ -43,7 +44,8 @@ def test_the_first_suspension_closes_the_client_port_and_shows_everywhere(
 ) -> None:
     async def test() -> None:
         async with running(tmp_path / "d") as member:
-            health, text = member.monitor.health, "the cause; the remedy"
+            health = member.monitor.health
+            text = "the cause; the remedy"
             member.condition.report("one", Reason(State.SUSPENDED, "the cause", "the remedy"))
             member.condition.report("two", Reason(State.SUSPENDED, "another cause"))
             assert not member.monitor.sources.servers["client"].is_ready
@@ -85,7 +87,8 @@ def test_a_diverged_member_still_accepts_clients(tmp_path: Path) -> None:
 def test_a_learner_without_a_seat_is_a_standby(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    start, members = Member.start, []
+    start = Member.start
+    members = []
     monkeypatch.setattr(Member, "start", lambda *given: members.append(given[0]) or start(*given))
     urls = [f"http://127.0.0.1:{free_port()}" for _ in range(2)]
     voter, learner = (

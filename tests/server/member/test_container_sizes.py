@@ -33,7 +33,9 @@ pytestmark = pytest.mark.interpreted
 
 #: A level container may differ by this many items, such as timers. Keep it below the rounds.
 NOISE_COUNT = 4
-SNAPSHOT_COUNT, CATCH_UP_COUNT, TOKEN_TTL_S = 50, 10, 300
+SNAPSHOT_COUNT = 50
+CATCH_UP_COUNT = 10
+TOKEN_TTL_S = 300
 FLAGS = (
     f"--snapshot-count={SNAPSHOT_COUNT}",
     f"--experimental-snapshot-catchup-entries={CATCH_UP_COUNT}",
@@ -128,7 +130,8 @@ def _find_leaks(before, after):
 def _check(path, seed, rounds_count, plant=None, expected=()):
     async def main():
         async with running(path / "d", *FLAGS) as server:
-            actions, member = Actions(server.port, seed), server.member
+            actions = Actions(server.port, seed)
+            member = server.member
             if plant is not None:
                 plant(member)
             async with actions.session():
@@ -159,7 +162,8 @@ def test_the_caches_fill_up_and_stay_within_their_limits(tmp_path):
 
 def test_a_planted_leak_is_found(tmp_path):
     def plant(member):  # each round renews two new IDs
-        lessor, renew = member.lessor, member.lessor.maybe_extend
+        lessor = member.lessor
+        renew = member.lessor.maybe_extend
         lessor.renewed = set()
         lessor.maybe_extend = lambda id_, now_s: lessor.renewed.add(id_) or renew(id_, now_s)
 

@@ -22,7 +22,9 @@ from tests.server.v2.member_thread import MemberThread
 
 #: The name of the certificate authority, and of a v3 user with the root role.
 ISSUER = "admin"
-ROOT, BOB, WRONG = basic("root:pw"), basic("bob:pw"), basic("root:wrong")
+ROOT = basic("root:pw")
+BOB = basic("bob:pw")
+WRONG = basic("root:wrong")
 UNKNOWN_TOKEN = "abc.1"
 
 

@@ -15,7 +15,8 @@ def estimate_without_log(member):
 def test_it_covers_the_data_of_both_apis(tmp_path, key_bytes, value_bytes):
     async def test():
         async with running(tmp_path) as server:
-            member, size = server.member, 100 * (key_bytes + value_bytes + 100)
+            member = server.member
+            size = 100 * (key_bytes + value_bytes + 100)
             before = estimate_without_log(member)
             keys = [b"%0*d" % (key_bytes, number) for number in range(100)]
             puts = [{"request_put": {"key": key, "value": bytes(value_bytes)}} for key in keys]

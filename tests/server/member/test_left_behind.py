@@ -15,16 +15,24 @@ from tests.server.monitoring.report.samples import sample
 
 BAD_CERTIFICATE = "remote error: tls: bad certificate"
 PEER = sample(leader_id=2, term=2, applied=10)
-AHEAD, NEWER = sample(leader_id=2, applied=11), sample(leader_id=2, term=3)
+AHEAD = sample(leader_id=2, applied=11)
+NEWER = sample(leader_id=2, term=3)
 
 
 class Watched:
     """Member 1 of three voters and a learner, led by member 2. An election takes four ticks."""
 
     def __init__(self, monkeypatch, *peers):
-        self.peers, self.ticks, self.asked, self.refusals = peers, 0, [], {}
-        self.active, self.written, self.expiry, self.failures = {2, 3}, 10, "", []
-        self.condition, self.responds = Condition(), asyncio.Event()
+        self.peers = peers
+        self.ticks = 0
+        self.asked = []
+        self.refusals = {}
+        self.active = {2, 3}
+        self.written = 10
+        self.expiry = ""
+        self.failures = []
+        self.condition = Condition()
+        self.responds = asyncio.Event()
         self.responds.set()
         self.status = SimpleNamespace(
             leader_id=2, newest_leader=(2, 9), applied=10, last_index=10, is_probed=False
@@ -171,7 +179,9 @@ def test_evidence_expires_while_the_peers_are_silent_and_stopping_does_not_wait(
     asyncio.run(test())
 
 
-STORE, CLUSTER, TLS = (Cause.STORE_ID, ""), (Cause.CLUSTER_ID, ""), (None, BAD_CERTIFICATE)
+STORE = (Cause.STORE_ID, "")
+CLUSTER = (Cause.CLUSTER_ID, "")
+TLS = (None, BAD_CERTIFICATE)
 REFUSED = None, "connection refused"
 ALONE = "it has no leader, and no connection to m2, m3"
 CUT_OFF = "it is cut off from the leader m2, which other members follow"
@@ -197,7 +207,8 @@ def test_a_missing_leader_is_explained(
 ):
     async def test():
         member = Watched(monkeypatch, *peers)
-        member.status.leader_id, member.expiry = 0, expiry
+        member.status.leader_id = 0
+        member.expiry = expiry
         member.active.intersection_update(active)
         member.failures += [
             SimpleNamespace(member_id=n, dial_failure=failures[n]) for n in failures

@@ -73,7 +73,8 @@ def config_of(*, repairs_itself):
 
 
 def test_each_need_starts_a_new_member_after_the_old_one_is_closed(startup):
-    host, files = RecordingHost(FatalError("damage"), None), Mock()
+    host = RecordingHost(FatalError("damage"), None)
+    files = Mock()
     host.files_class = lambda: files
     startup.find_need_of.side_effect = ["damaged", "removed"]
     run_members(config_of(repairs_itself=True), host)
@@ -91,7 +92,8 @@ def test_each_need_starts_a_new_member_after_the_old_one_is_closed(startup):
 )
 def test_an_error_is_raised_unless_a_repair_follows(startup, repairs_itself, is_stopping, need):
     host = RecordingHost(FatalError("damage"))
-    host.is_stopping, startup.find_need_of.return_value = is_stopping, need
+    host.is_stopping = is_stopping
+    startup.find_need_of.return_value = need
     with pytest.raises(FatalError, match="damage"):
         run_members(config_of(repairs_itself=repairs_itself), host)
     assert host.events == ["+7", "served", "-7", "closed"]

@@ -17,7 +17,8 @@ def test_a_stuck_member_is_unhealthy_until_apply_continues(
 ) -> None:
     async def test() -> None:
         async with running(tmp_path / "d") as member:
-            driver, health = member.replica.driver, member.monitor.health
+            driver = member.replica.driver
+            health = member.monitor.health
             with monkeypatch.context() as patch:
                 patch.setattr(member.replica.engine_runner, "has_room", lambda: False)
                 result = member.v2.propose(put(member, "a"))
@@ -40,7 +41,8 @@ def test_apply_is_not_blocked_while_the_disk_makes_progress(
     async def test() -> None:
         async with running(tmp_path / "d") as member:
             replica = member.replica
-            reader, index = replica.engine_runner.reader, replica.applier.applied
+            reader = replica.engine_runner.reader
+            index = replica.applier.applied
             entries = [Entry(2, index + 1, EntryKind.NORMAL, b"")]
             collected_counts = iter((0, 0, 1, 0))
 

@@ -15,7 +15,8 @@ from tests.server.audit.audited import Audited, read_lines
 def test_each_observer_sees_a_lease_expire_in_any_order(
     step: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    members, list_observers = [], Member._list_observers
+    members = []
+    list_observers = Member._list_observers
 
     def reorder(member: Member) -> object:
         members.append(member)
@@ -25,7 +26,8 @@ def test_each_observer_sees_a_lease_expire_in_any_order(
     monkeypatch.setattr(
         "etcdpy.server.member.usage.record_expiry", lambda _, request, __: ended.append(request.id)
     )
-    path, ended = tmp_path / "audit.log", []
+    path = tmp_path / "audit.log"
+    ended = []
     with Etcd(audit_log=path) as etcd:
         audited = Audited(etcd.client_url, path)
         audited.v3("lease/grant", TTL=60, ID=7)

@@ -47,7 +47,8 @@ class Running:
 
 @asynccontextmanager
 async def running(path, *flags):
-    config, port = config_of(f"--data-dir={path}", *flags), free_port()
+    config = config_of(f"--data-dir={path}", *flags)
+    port = free_port()
     data_dir = DataDir.open(OsFiles(), config.data_dir, config.wal_dir)
     member = Member(config, await start_up(config, data_dir))
     server = Running(member, port)

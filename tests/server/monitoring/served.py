@@ -17,7 +17,8 @@ class Served(LoopThread):
     def __init__(self, path: Path) -> None:
         super().__init__()
         self.port = free_port()
-        self._path, self._stack = path, AsyncExitStack()
+        self._path = path
+        self._stack = AsyncExitStack()
 
     async def _start(self) -> None:
         url = f"http://127.0.0.1:{self.port}"

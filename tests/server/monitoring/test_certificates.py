@@ -8,7 +8,8 @@ from etcdpy.http.tls.settings import TlsError
 from etcdpy.server.monitoring import certificates
 from etcdpy.server.monitoring.certificates import CertificateMonitor
 
-HTTP, HTTPS = "http://127.0.0.1:1", "https://127.0.0.1:2"
+HTTP = "http://127.0.0.1:1"
+HTTPS = "https://127.0.0.1:2"
 LATER_S = 2.0**40
 
 

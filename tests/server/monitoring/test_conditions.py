@@ -62,7 +62,8 @@ def test_a_condition_explains_readiness_and_never_fails_liveness(state, leader_i
 
 
 def test_the_log_reports_each_trouble_and_its_end_but_no_routine(monkeypatch, caplog):
-    statuses, log = [], condition_log.ConditionLog()
+    statuses = []
+    log = condition_log.ConditionLog()
     monkeypatch.setattr(condition_log, "set_systemd_status", statuses.append)
     caplog.set_level(logging.INFO, condition_log.log.name)
     for reason, levels in 2 * [

@@ -55,7 +55,8 @@ def test_a_reopened_file_is_tracked_and_a_closed_one_is_not(tmp_path: Path) -> N
 
 
 def test_a_data_directory_opens_on_measured_files(tmp_path: Path) -> None:
-    with_sync, without = MeasuredFiles(), MeasuredUnsyncedFiles()
+    with_sync = MeasuredFiles()
+    without = MeasuredUnsyncedFiles()
     for name, files in (("a", with_sync), ("b", without)):
         DataDir.open(files, str(tmp_path / name), "").close()
     assert (tmp_path / "a").is_dir()

@@ -104,9 +104,11 @@ def test_a_state_counts_once_it_has_lasted_without_a_break(
 
 
 def test_systemd_and_the_log_show_a_problem_until_it_ends(monkeypatch, caplog):
-    statuses, log = [], condition_log.ConditionLog()
+    statuses = []
+    log = condition_log.ConditionLog()
     monkeypatch.setattr(condition_log, "set_systemd_status", statuses.append)
-    late, chosen = Problem(Name.CLOCK, "it is\nlate", "set it"), Problem(Name.OPEN_API, "open")
+    late = Problem(Name.CLOCK, "it is\nlate", "set it")
+    chosen = Problem(Name.OPEN_API, "open")
     for problems in ([chosen], [chosen, late], [late], []):
         log.note_problems(problems)
     assert statuses == [r"serving, but it is\x0alate; set it", "serving"]

@@ -13,7 +13,8 @@ from etcdpy.server.monitoring import process_stats
 
 def test_memory_and_start_time_match_the_systems() -> None:
     reference = psutil.Process()
-    resident, virtual = process_stats.find_resident_bytes(), process_stats.find_virtual_bytes()
+    resident = process_stats.find_resident_bytes()
+    virtual = process_stats.find_virtual_bytes()
     assert resident == pytest.approx(reference.memory_info().rss, rel=0.2)
     assert virtual == pytest.approx(reference.memory_info().vms, rel=0.2)
     started_s = process_stats.find_start_s()

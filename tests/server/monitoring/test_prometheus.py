@@ -37,7 +37,8 @@ def prometheus(directory: Path, cluster: Cluster) -> Iterator[str]:
         "scrape_configs": [{"job_name": "etcdpy", "static_configs": [{"targets": targets}]}],
     }
     (directory / "prometheus.yml").write_text(json.dumps(config))
-    address, log_path = f"127.0.0.1:{free_port()}", directory / "prometheus.log"
+    address = f"127.0.0.1:{free_port()}"
+    log_path = directory / "prometheus.log"
     # Debian's build defaults to the system's configuration and data.
     paths = ["--config.file=prometheus.yml", "--storage.tsdb.path=prometheus-data"]
     command = tied_to_parent([program("prometheus"), *paths, f"--web.listen-address={address}"])
@@ -104,7 +105,8 @@ def test_a_certificate_alerts_three_weeks_before_it_expires(tmp_path: Path) -> N
 
 
 def test_memory_alerts_above_80_percent_of_a_known_limit(tmp_path: Path) -> None:
-    used, limit = "process_resident_memory_bytes", "etcdpy_memory_limit_bytes"
+    used = "process_resident_memory_bytes"
+    limit = "etcdpy_memory_limit_bytes"
     rows = [(used, "near", 81), (used, "far", 79), (used, "embedded", 99)]
     rows += [(limit, "near", 100), (limit, "far", 100)]
     series = [

@@ -41,7 +41,8 @@ def fail_reads(monkeypatch: pytest.MonkeyPatch) -> None:
 def test_all_surfaces_agree(
     state: State, served: Served, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    member, reason = served.member, Reason(state, "the cause", "the remedy")
+    member = served.member
+    reason = Reason(state, "the cause", "the remedy")
     if state is State.DIVERGED:  # older releases know its text
         reason = Reason(state, *DIVERGED.reason.split("; "))
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:

@@ -48,7 +48,9 @@ def test_any_history_round_trips(seed: int, tmp_path: Path) -> None:
 
 
 def test_a_database_of_etcd_is_restored_and_saved_with_the_same_entries(tmp_path: Path) -> None:
-    theirs, ours, session = tmp_path / "theirs", tmp_path / "ours", Session()
+    theirs = tmp_path / "theirs"
+    ours = tmp_path / "ours"
+    session = Session()
     with tarfile.open(Path(__file__).parents[2] / "cli/importing/data/etcd-3.6.14.tar.xz") as files:
         theirs.write_bytes(files.extractfile("default.etcd/member/snap/db").read())
     with BoltFile(theirs) as original:
@@ -74,7 +76,8 @@ def test_a_bump_prevents_the_reuse_of_revisions(seed: int, tmp_path: Path) -> No
 
 @pytest.mark.parametrize("seed", range(60))
 def test_the_hash_of_a_file_is_the_hash_of_its_store(seed: int, tmp_path: Path) -> None:
-    session, path = history(seed), tmp_path / "file"
+    session = history(seed)
+    path = tmp_path / "file"
     through_a_file(session, path)
     store = session.keys.store
     for revision in range(max(1, store.compacted), store.revision + 1):
@@ -86,7 +89,9 @@ def test_the_sizes_in_the_engines_tables_are_those_of_the_entries(
     seed: int, tmp_path: Path
 ) -> None:
     """Revisions and value sizes cross the limits at which their varints get longer."""
-    source, session, disk = random.Random(seed), Session(), MemoryDisk(random.Random(seed))
+    source = random.Random(seed)
+    session = Session()
+    disk = MemoryDisk(random.Random(seed))
     session.keys = through_a_file(history(seed), tmp_path / "file", source.choice([100, 16_350]))
     store = session.keys.store
     bumped = store.revision
@@ -116,7 +121,8 @@ def test_the_sizes_in_the_engines_tables_are_those_of_the_entries(
 
 
 def test_a_backup_is_measured_without_reading_its_values() -> None:
-    store, disk = Store(), MemoryDisk(random.Random(0))
+    store = Store()
+    disk = MemoryDisk(random.Random(0))
     for number in range(50):
         store.put(b"%d" % number, bytes(2000), 0)
         store.commit()
@@ -127,7 +133,9 @@ def test_a_backup_is_measured_without_reading_its_values() -> None:
 
 
 def test_a_bump_that_an_earlier_release_did_not_record_is_in_the_backup(tmp_path: Path) -> None:
-    path, first, second = tmp_path / "file", Session(), Session()
+    path = tmp_path / "file"
+    first = Session()
+    second = Session()
     first.write(command.PUT, b"\x0a\x01a")
     second.keys = through_a_file(first, path, 1000)
     assert through_a_file(second, path, 5).store.revision == 1007
@@ -137,7 +145,8 @@ def test_a_bump_that_an_earlier_release_did_not_record_is_in_the_backup(tmp_path
 
 def test_a_bump_counts_from_the_compaction_if_no_entry_is_as_new(tmp_path: Path) -> None:
     """Earlier releases saved such a file after a bump, and etcd 3.4 does after a deletion."""
-    path, compacted = tmp_path / "file", (1002).to_bytes(8) + b"_" + bytes(8)
+    path = tmp_path / "file"
+    compacted = (1002).to_bytes(8) + b"_" + bytes(8)
     path.write_bytes(write({b"key": [], b"meta": [(b"finishedCompactRev", compacted)]}))
     with BoltFile(path) as file:
         store, bumped = SnapshotFileReader(file, 7, 5).read()
@@ -146,14 +155,16 @@ def test_a_bump_counts_from_the_compaction_if_no_entry_is_as_new(tmp_path: Path)
 
 @pytest.mark.parametrize("seed", range(30))
 def test_a_snapshot_after_a_bump_keeps_the_restored_revision(seed: int, tmp_path: Path) -> None:
-    session, again = Session(), KVStateMachine()
+    session = Session()
+    again = KVStateMachine()
     session.keys = keys = through_a_file(history(seed), tmp_path / "file", 1000)
     keys.store.alarms.active = set()
     bumped = keys.store.revision
     restored = versions_at(keys.store, bumped)
     session.write(command.DELETE_RANGE, b"\x0a\x01\0\x12\x01\0")
     session.write(command.PUT, b"\x0a\x01a")
-    capture, restorer = keys.capture(V3_ALARMS), Restorer()
+    capture = keys.capture(V3_ALARMS)
+    restorer = Restorer()
     for row in (*capture.live_rows(), *capture.final_rows(), *capture.closing_rows()):
         restorer.feed(row)
     again.replace(restorer.finish())
@@ -162,7 +173,9 @@ def test_a_snapshot_after_a_bump_keeps_the_restored_revision(seed: int, tmp_path
 
 
 def test_a_damaged_file_raises_only_the_expected_errors(tmp_path: Path) -> None:
-    session, path, source = history(5), tmp_path / "file", random.Random(1)
+    session = history(5)
+    path = tmp_path / "file"
+    source = random.Random(1)
     session.write(command.PUT, b"\x0a\x01a")
     through_a_file(session, path)
     whole = path.read_bytes()

@@ -97,9 +97,11 @@ def repeat_if_unfinished(
 def test_an_interrupted_restore_never_starts_and_can_be_repeated(
     runner: asyncio.Runner, backup: Path, wal_path: str, stride: int
 ) -> None:
-    run, whole = restorer(runner, backup, wal_path), new_disk()
+    run = restorer(runner, backup, wal_path)
+    whole = new_disk()
     run(whole)
-    expected, states = find_keys(whole.crash(0.0), wal_path), set()
+    expected = find_keys(whole.crash(0.0), wal_path)
+    states = set()
     assert expected is not None
     for fault, files in interrupted(new_disk, run, stride):
         states.add(repeat_if_unfinished(files, run, wal_path))
@@ -112,12 +114,14 @@ def test_an_interrupted_restore_never_starts_and_can_be_repeated(
 def test_the_repetition_of_a_restore_can_be_interrupted_too(
     runner: asyncio.Runner, backup: Path, stride: int
 ) -> None:
-    run, whole = restorer(runner, backup), new_disk()
+    run = restorer(runner, backup)
+    whole = new_disk()
     paths: list[str] = []
     whole.on_operation = lambda _, path: paths.append(path)
     run(whole)
     # The restore is complete once the store file is in place.
-    last, expected = paths.index(f"{DATA}/{STORE_NAME}.tmp"), find_keys(whole.crash(0.0))
+    last = paths.index(f"{DATA}/{STORE_NAME}.tmp")
+    expected = find_keys(whole.crash(0.0))
     marked = new_disk()
     DataDir.open(marked, DATA).begin_restore()
     for first in range(last, marked.operation_count, -10 * stride):
@@ -133,7 +137,8 @@ def test_the_repetition_of_a_restore_can_be_interrupted_too(
 def test_a_restore_onto_a_disk_without_a_free_byte_never_starts(
     runner: asyncio.Runner, backup: Path
 ) -> None:
-    run, files = restorer(runner, backup), new_disk()
+    run = restorer(runner, backup)
+    files = new_disk()
     files.free_bytes = 0
     with pytest.raises(FatalError, match="no space left on device"):
         run(files)
@@ -144,7 +149,8 @@ def test_a_restore_onto_a_disk_without_a_free_byte_never_starts(
 def test_the_restore_of_a_damaged_backup_never_starts(
     runner: asyncio.Runner, backup: Path, tmp_path: Path
 ) -> None:
-    files, damaged = new_disk(), tmp_path / "damaged.db"
+    files = new_disk()
+    damaged = tmp_path / "damaged.db"
     damaged.write_bytes(backup.read_bytes()[:5000])
     with pytest.raises(ConfigError, match="can't be restored"):
         restorer(runner, damaged)(files)
@@ -177,7 +183,8 @@ def back_up(files: SimulatedFiles) -> None:
 
 
 def test_an_interrupted_directory_backup_is_complete_or_rejected() -> None:
-    member, states = Member(simulated()), set()
+    member = Member(simulated())
+    states = set()
     script(member)
     for fault, files in interrupted(lambda: member.files.crash(1.0), back_up):
         try:

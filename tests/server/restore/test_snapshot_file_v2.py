@@ -77,7 +77,8 @@ def test_the_bucket_has_the_tree_as_it_was_when_the_backup_started(
     rng = random.Random(seed)
     tree = change(Tree(), rng, 120)
     stored_membership.add_member(tree, stored_membership.Member(1, ("http://a:1",)), 0)
-    expected, bucket = contents(tree), V2Bucket(INFO, FrozenRows(tree))
+    expected = contents(tree)
+    bucket = V2Bucket(INFO, FrozenRows(tree))
 
     def write_more() -> None:
         change(tree, rng, 3)
@@ -119,7 +120,8 @@ def test_any_damage_to_an_entry_is_reported_with_its_place(tmp_path: Path) -> No
     rng = random.Random(1)
     items = items_of(change(Tree(), rng, 25))
     for _ in range(150):
-        damaged, at = items[:], rng.randrange(len(items))
+        damaged = items[:]
+        at = rng.randrange(len(items))
         key, value = damaged.pop(at)
         if rng.random() < 0.8:
             offset = rng.randrange(min(len(value), rng.choice([60, PIECE_BYTES])))

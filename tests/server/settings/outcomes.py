@@ -45,7 +45,8 @@ def outcome_of(case):
 
 
 if __name__ == "__main__":  # the arguments are the settings to leave out
-    main._start, main.find_default_host = show, lambda: "127.0.0.9"
+    main._start = show
+    main.find_default_host = lambda: "127.0.0.9"
     main.logs.setup = main.log_outputs.setup = lambda *arguments, **options: None
     main.log_outputs.deferring_lines = nullcontext
     logging.basicConfig(level=logging.INFO, handlers=[Printing()])

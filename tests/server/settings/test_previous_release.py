@@ -38,7 +38,8 @@ def file_case(data):
 
 def cases_of(pairs, random):
     """Return the same settings as flags, variables, a file and keywords."""
-    lines, keywords = [], {}
+    lines = []
+    keywords = {}
     for row, text in pairs:
         value = random.choice((text, text, json.dumps(text), f"[{text}]"))
         lines.append(
@@ -87,7 +88,8 @@ def list_previous_settings():
 
 @pytest.mark.parametrize("seed", range(5))
 def test_settings_and_errors_are_those_of_the_previous_release(seed, tmp_path):
-    example, names = read_released(PREVIOUS, "config.example.yml"), list_previous_settings()
+    example = read_released(PREVIOUS, "config.example.yml")
+    names = list_previous_settings()
     rows = [row for name, row in SETTINGS.items() if name in names]
     assert len(rows) == len(names)
     added = [row.name for row in SETTINGS.values() if row not in rows]

@@ -26,7 +26,8 @@ class MemberThread(LoopThread):
         path = Path(self._stack.enter_context(TemporaryDirectory()))
         starting = running(path, client_url=self.client_url, **self._settings)
         member = await self._stack.enter_async_context(starting)
-        self.backend, self.server = member.v2, member._servers.clients
+        self.backend = member.v2
+        self.server = member._servers.clients
 
     async def _stop(self) -> None:
         await self.server.stop()  # without waiting for the requests that a test has left open

@@ -24,7 +24,8 @@ def unescape(text):
 
 def parse_form(text):
     """Return the fields and the cause of the error, if any."""
-    values, cause = {}, None
+    values = {}
+    cause = None
     for field in filter(None, text.split(b"&")):
         if b";" in field:
             cause = b"invalid semicolon separator in query"

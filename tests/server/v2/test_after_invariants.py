@@ -26,7 +26,8 @@ from tests.http.backend import TreeBackend
 from tests.server.v2.after_model import HISTORY_COUNT, Model, Path
 
 STEPS_COUNT = 2000
-WAIT_S, SHARED_S = 45.0, 1.0
+WAIT_S = 45.0
+SHARED_S = 1.0
 STEP_S = 2**-10  # the clock adds these without rounding
 EPOCH_S = 1_700_000_000
 NAMES = ("a", "ab", "a=", "c", "_h")
@@ -38,8 +39,11 @@ class Client(asyncio.Transport):
 
     def __init__(self, server: Router, line: str, body: bytes = b"", *, is_slow=False):
         super().__init__()
-        self.line, self.data = line, b""
-        self.is_slow, self.is_closed, self._is_paused = is_slow, False, False
+        self.line = line
+        self.data = b""
+        self.is_slow = is_slow
+        self.is_closed = False
+        self._is_paused = False
         self._protocol = server._make_connection(ConnectionInfo())
         self._protocol.connection_made(self)
         fields = f"Host: a\r\nConnection: close\r\nContent-Type: a/b\r\nContent-Length: {len(body)}"
@@ -82,11 +86,16 @@ class Read:
     """A read, and from the step in which its response begins, what that must be."""
 
     def __init__(self, run: "Run", path: Path, kind: str, after: int | None):
-        self.path, self.kind, self.after = path, kind, after
-        self.began_s, self.began_index = run.now_s(), run.model.index
+        self.path = path
+        self.kind = kind
+        self.after = after
+        self.began_s = run.now_s()
+        self.began_index = run.model.index
         self.checked_count = 0  # of the model's changes
-        self.index, self.wanted = 0, None
-        key, query = quote("/".join(("", *path))), "" if after is None else f"after={after}"
+        self.index = 0
+        self.wanted = None
+        key = quote("/".join(("", *path)))
+        query = "" if after is None else f"after={after}"
         target = {
             "value": f"raw{key}?{query}",
             "lines": f"raw{key}/?{query}",
@@ -101,7 +110,9 @@ class Read:
 
 class Run:
     def __init__(self, seed: int, *, may_abort: bool):
-        self.chance, self.counts, self.may_abort = random.Random(seed), Counter(), may_abort
+        self.chance = random.Random(seed)
+        self.counts = Counter()
+        self.may_abort = may_abort
         self.now_s = asyncio.get_running_loop().time
         self.backend = TreeBackend()
         self.backend.now_ns = lambda: EPOCH_S * 10**9 + int(self.now_s() * 1e9)
@@ -142,7 +153,8 @@ class Run:
     # The steps
 
     async def read(self) -> None:
-        chance, index = self.chance, self.model.index
+        chance = self.chance
+        index = self.model.index
         if chance.random() < 0.4:
             kind = chance.choice(("value", "lines", "lines", "json", "tree"))
             path = self.draw_node() if kind == "value" else self.draw_path(0, 1, 1, 1, 2, 2, 3)
@@ -161,11 +173,13 @@ class Run:
             is_valid = self.model.put(path, None, expires_s)
             await self.write(is_valid, "PUT", path, f"dir=true&{query}", api="keys")
         else:
-            path, value = self.draw_path(2, 3, 3, 3, 3, 4), chance.choice(VALUES)
+            path = self.draw_path(2, 3, 3, 3, 3, 4)
+            value = chance.choice(VALUES)
             await self.write(self.model.put(path, value, expires_s), "PUT", path, query, body=value)
 
     async def refresh(self) -> None:
-        path, now_s = self.draw_node(), self.now_s()
+        path = self.draw_node()
+        now_s = self.now_s()
         is_valid = self.model.refresh(path, now_s + 500, now_s)
         await self.write(is_valid, "PUT", path, "refresh=true&ttl=500")
 
@@ -220,8 +234,11 @@ class Run:
         self.reads = [read for read in self.reads if not read.client.is_closed]
 
     def check_wait(self, read: Read) -> None:
-        model, after, has_ended = self.model, read.after or 0, bool(read.client.data)
-        is_new, waited_s = not read.checked_count, self.now_s() - read.began_s
+        model = self.model
+        after = read.after or 0
+        has_ended = bool(read.client.data)
+        is_new = not read.checked_count
+        waited_s = self.now_s() - read.began_s
         changes = [
             one for one in model.changes[max(0, read.checked_count - 1) :] if one.index > after
         ]

@@ -39,7 +39,8 @@ def size_at(backend: TreeBackend, url: bytes) -> bytes:
 )
 def test_the_discovery_url_uses_the_host_of_the_request(query: bytes, size: bytes) -> None:
     backend = TreeBackend()
-    first, second = ask(backend, query), ask(backend, query)
+    first = ask(backend, query)
+    second = ask(backend, query)
     for response in (first, second):
         assert response.status == 200
         assert response.headers == b"Content-Type: text/plain; charset=utf-8\r\n"

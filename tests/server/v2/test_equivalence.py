@@ -73,7 +73,8 @@ def test_each_combination_of_parameters_gives_the_oracles_command():
         (b"", b"prevExist=true", b"prevExist=false"),
         (b"", b"ttl=0", b"ttl=30", b"ttl=9223372037", b"ttl=18446744073709551615"),
     )
-    now_ns, kinds = 1_795_223_807_443_294_856, set()
+    now_ns = 1_795_223_807_443_294_856
+    kinds = set()
     for method, *fields in itertools.product(("PUT", "POST"), *choices):
         request = Request(method, b"/v2/keys/a", b"&".join(fields))
         try:
@@ -117,7 +118,8 @@ def test_binary_text_is_quoted_as_by_the_oracle_wherever_a_piece_ends():
 def test_events_in_pieces_are_rendered_as_by_the_oracle():
     source = random.Random(6)
     for _ in range(1000):
-        node, prev_node = draw_node(source), source.choice((None, draw_node(source)))
+        node = draw_node(source)
+        prev_node = source.choice((None, draw_node(source)))
         node = node._replace(key=node.key + source.choice((b"", b'"value":"')))
         event = Event(source.choice(list(ACTIONS)), node, prev_node, 1)
         assert b"".join(render_event_pieces(event)) == oracle.render_event(event), event

@@ -72,7 +72,8 @@ def test_other_writes_work_as_in_etcd(server, query, options, value):
 
 @pytest.mark.parametrize("options", [["-d", "{}"], JSON, ["-d", "ttl=50&owner=me"]])
 def test_a_stray_body_may_update_the_ttl_of_a_directory_but_not_of_a_key(server, options):
-    query, ask = "?prevExist=true&ttl=50", partial(asking.ask, server.port)
+    query = "?prevExist=true&ttl=50"
+    ask = partial(asking.ask, server.port)
     assert curl(server, f"/dir{query}", "-XPUT", *options) == (404, b"held")
     ask("PUT", "/v2/keys/dir?dir=true")
     assert curl(server, f"/dir{query}", "-XPUT", *options) == (200, b"held")
@@ -135,14 +136,16 @@ def test_delete_obeys_the_conditions_in_its_body(server, query, options, status)
 
 @pytest.mark.parametrize("seed", range(3))
 def test_a_random_body_is_stored_or_rejected(server, seed):
-    source, ask = random.Random(seed), partial(asking.ask, server.port)
+    source = random.Random(seed)
+    ask = partial(asking.ask, server.port)
     pieces = ["value", "value=", "=", "&", "x", "%41", "%", "+", ";", "{", '"', "\n", "ttl=99&"]
     pieces += ["prevExist=true", "sorted=1", "Value=", "\0"]
     kinds = [None, "", FORM, FORM.upper() + "; a=b", "text/plain", "application/json", "a b"]
     outcomes = set()
     for _ in range(400):
         body = "".join(source.choices(pieces, k=source.randrange(1, 5)))
-        kind, path = source.choice(kinds + [FORM] * 4), source.choice(["keys", "keys", "raw"])
+        kind = source.choice(kinds + [FORM] * 4)
+        path = source.choice(["keys", "keys", "raw"])
         headers = {} if kind is None else {"Content-Type": kind}
         sent = iter([body.encode()]) if source.random() < 0.2 else body
         ask("PUT", "/v2/raw/k", "held")

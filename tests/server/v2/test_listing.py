@@ -93,7 +93,8 @@ def test_an_http_1_0_client_gets_a_length_so_that_it_notices_a_cut(
 
 
 def test_the_length_of_a_listing_holds_while_its_keys_change(server: MemberThread) -> None:
-    tree, before = server.backend.tree, expected(server)
+    tree = server.backend.tree
+    before = expected(server)
     changed = []
 
     def change() -> None:
@@ -116,7 +117,8 @@ def test_the_length_of_a_listing_holds_while_its_keys_change(server: MemberThrea
 def test_a_key_that_is_about_to_expire_is_read_with_a_ttl(overdue_s: float) -> None:
     """SkyDNS takes a missing `ttl` for an hour, and reads a negative one as unsigned."""
     with ServerThread() as server:  # a fake, because the test replaces its clock
-        tree, ends_ns = server.backend.tree, server.backend.now_ns() + 10**12
+        tree = server.backend.tree
+        ends_ns = server.backend.now_ns() + 10**12
         server.call(server._ticker.cancel)
         server.backend.now_ns = lambda: ends_ns + int(overdue_s * 10**9)
         writes.set_(tree, b"/1/d", is_dir=True, expiration_ns=ends_ns, now_ns=0)
@@ -251,7 +253,8 @@ def test_listings_take_turns_and_stalled_readers_are_aborted(
     monkeypatch.setattr(memory_pool, "CHECK_S", 0.02)
     pool = server.call(lambda: server.backend.response_memory.large)
     # Room for one listing. That of HTTP/1.0 is kept whole, to learn its length.
-    pool._shared.free_bytes, pool._reserve.free_bytes = SHARED_BYTES_MAX + 400_000, 0
+    pool._shared.free_bytes = SHARED_BYTES_MAX + 400_000
+    pool._reserve.free_bytes = 0
     for number in range(16):  # more than the sockets buffer
         path = b"/1/a/%d" % number
         server.call(partial(writes.set_, server.backend.tree, path, value=b"x" * 2**20, now_ns=0))
@@ -270,7 +273,8 @@ def test_listings_take_turns_and_stalled_readers_are_aborted(
 def test_each_parameter_has_the_same_effect_at_each_size(count: int) -> None:
     """Add each new parameter of a read here."""
     with ServerThread() as server:  # a fake, because the test replaces its clock
-        tree, later_ns = server.backend.tree, server.backend.now_ns() + 10**12
+        tree = server.backend.tree
+        later_ns = server.backend.now_ns() + 10**12
         server.backend.now_ns = lambda: 0
         for name in (b"z/y/x", b"z/_hidden", b"_private/key"):
             writes.set_(tree, b"/1/d/" + name, value=b"<\n>", expiration_ns=later_ns, now_ns=0)
@@ -293,7 +297,8 @@ def test_each_parameter_has_the_same_effect_at_each_size(count: int) -> None:
 
 @pytest.mark.interpreted
 def test_a_listing_claims_more_memory_for_more_names(monkeypatch) -> None:
-    sizes, claim = [], Grant.claim
+    sizes = []
+    claim = Grant.claim
     monkeypatch.setattr(
         Grant, "claim", lambda grant, size, **how: sizes.append(size) or claim(grant, size, **how)
     )

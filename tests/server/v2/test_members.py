@@ -238,7 +238,8 @@ def test_error_messages_are_escaped_as_json(backend: TreeBackend) -> None:
 
 
 def test_a_rejected_request_proposes_nothing(backend: TreeBackend) -> None:
-    index, commit = backend.tree.index, backend.commit
+    index = backend.tree.index
+    commit = backend.commit
     for body in (b"", b"{}", b'{"peerURLs":["http://a"]}'):
         assert change(backend, "POST", b"/v2/members", body=body).status == 400
         assert change(backend, "PUT", OWN_PATH, body=body).status == 400

@@ -14,7 +14,8 @@ from etcdpy.tree.command import Command, CommandKind
 from etcdpy.tree.paths import KEYS_ROOT
 from etcdpy.tree.tree import Tree, apply
 
-SET, DELETE = CommandKind.SET, CommandKind.DELETE
+SET = CommandKind.SET
+DELETE = CommandKind.DELETE
 
 
 def command(kind: CommandKind, path: bytes, value: bytes = b"", **more: Any) -> Command:

@@ -185,7 +185,8 @@ def test_a_browser_is_told_not_to_run_or_cache_a_value(ask):
 
 @pytest.mark.parametrize("path", ["/v2/raw/a", "/v2/keys/a", "/v2/keys/missing"])
 def test_a_page_of_another_origin_may_read_the_indexes(server, path):
-    ask, exposed = partial(asking.ask, server.port), "access-control-expose-headers"
+    ask = partial(asking.ask, server.port)
+    exposed = "access-control-expose-headers"
     ask("PUT", "/v2/raw/a", "1")
     names = ask("GET", path, None, {"Origin": "http://other.example"}).headers[exposed].split(", ")
     for name in ("Index", "Modified-Index", "Created-Index", "Ttl"):

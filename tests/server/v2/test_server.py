@@ -37,7 +37,8 @@ def timed_stop(server: ServerThread) -> float:
 
     Unlike the time that has passed, this does not grow on a busy machine.
     """
-    loop, delays_s = server.call(asyncio.get_running_loop), []
+    loop = server.call(asyncio.get_running_loop)
+    delays_s = []
     call_later = loop.call_later
 
     def counting(delay_s, callback, *arguments, context=None):

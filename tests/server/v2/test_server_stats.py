@@ -6,7 +6,9 @@ from etcdpy.server.v2.stats import ServerStats
 
 STARTED_NS = 1_800_000_000 * 10**9
 SECOND_NS = 10**9
-ME, OTHER, THIRD = 0xA, 0xB, 0xC
+ME = 0xA
+OTHER = 0xB
+THIRD = 0xC
 
 
 def stats() -> ServerStats:

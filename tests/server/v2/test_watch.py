@@ -192,14 +192,18 @@ def test_a_paused_stream_gets_every_event_in_order_or_ends(count: int, sent_coun
 def test_streams_that_pause_at_random_share_a_limit_and_miss_nothing(monkeypatch) -> None:
     monkeypatch.setattr(watch, "BACKLOG_BYTES_MAX", 20_000)
     monkeypatch.setattr("etcdpy.tree.watch.STEP_BYTES_MAX", 3_000)
-    chance, tree, due, events = random.Random(1), Tree(), [], []
+    chance = random.Random(1)
+    tree = Tree()
+    due = []
+    events = []
     replays = ReplayQueue(tree, due.append)
     leaving, *clients = (Client(tree, is_stream=True, replays=replays) for _ in range(5))
     for client in (leaving, *clients):
         client.start()
     leaving.feed.pause_writing()
     for step in range(2_000):
-        feed, choice = chance.choice(clients).feed, chance.random()
+        feed = chance.choice(clients).feed
+        choice = chance.random()
         if choice < 0.5:
             events.append(set_key(tree, b"v" * chance.randrange(2_000)))
         elif choice < 0.6:
@@ -226,7 +230,8 @@ def test_streams_that_pause_at_random_share_a_limit_and_miss_nothing(monkeypatch
 @pytest.mark.interpreted
 def test_a_stream_that_never_reads_does_not_end_one_that_pauses(monkeypatch) -> None:
     monkeypatch.setattr(watch, "BACKLOG_BYTES_MAX", 20_000)
-    tree, due = Tree(), []
+    tree = Tree()
+    due = []
     replays = ReplayQueue(tree, due.append)
     for count in (30, 5):  # the first client never resumes
         client = Client(tree, is_stream=True, replays=replays)
@@ -244,7 +249,8 @@ def test_a_stream_that_never_reads_does_not_end_one_that_pauses(monkeypatch) -> 
 @pytest.mark.interpreted
 def test_a_stream_without_room_catches_up_from_the_history(monkeypatch) -> None:
     monkeypatch.setattr(watch, "BACKLOG_BYTES_MAX", 0)
-    tree, due = Tree(), []
+    tree = Tree()
+    due = []
     replays = ReplayQueue(tree, due.append)
     client = Client(tree, is_stream=True, replays=replays)
     client.start()
@@ -260,7 +266,8 @@ def test_a_stream_without_room_catches_up_from_the_history(monkeypatch) -> None:
 @pytest.mark.interpreted
 def test_a_half_close_ends_the_body_properly_and_an_abort_does_not() -> None:
     tree = Tree()
-    first, second = Client(tree), Client(tree)
+    first = Client(tree)
+    second = Client(tree)
     for client in (first, second):
         client.start()
     first.feed.on_half_close()

@@ -13,14 +13,16 @@ from tests.server.v3.caller import Caller, Crowd
 MIB = 1024 * 1024
 ALL = rpc.RangeRequest(key=b"k", range_end=b"l")
 TXN = rpc.TxnRequest(success=[rpc.RequestOp(request_range=ALL)])
-KEY_COUNT, VALUE_BYTES = 1_200, 5_000
+KEY_COUNT = 1_200
+VALUE_BYTES = 5_000
 
 
 class Member:
     """A member with 6 MB of values on disk, no value cache, and 43 MiB for responses."""
 
     def __init__(self, clock: Callable[[], float] = lambda: 0.0) -> None:
-        self.backend, self.disk = SmallBackend(), MemoryDisk(Random(0), miss_probability=0)
+        self.backend = SmallBackend()
+        self.disk = MemoryDisk(Random(0), miss_probability=0)
         self.store = self.backend.kv_machine.store
         self.fill(b"x")
         self.crowd = Crowd(self.backend, clock)

@@ -30,7 +30,8 @@ class Stream(Generic[M]):
         """Return the responses that have arrived since the last call of this method."""
         self.caller.turn()
         messages = self.caller.messages(self.number)
-        new, self._received_count = messages[self._received_count :], len(messages)
+        new = messages[self._received_count :]
+        self._received_count = len(messages)
         return [self._kind.FromString(message) for message in new]
 
     @property

@@ -40,7 +40,8 @@ def test_a_deletion_that_times_out_is_recorded_without_a_result():
 
 def test_keys_that_are_deleted_one_at_a_time_are_one_deletion():
     backend = SmallBackend()
-    caller, now_ms = Caller(backend), [10**12]
+    caller = Caller(backend)
+    now_ms = [10**12]
     backend.deletions.now_ms = lambda: now_ms[0]
     keys = [b"/registry/%b/shop/%d" % (kind, n) for kind in (b"a", b"b") for n in range(6)]
     others = [b"/registry/a/other/1", b"/registry/a/shop/later"]

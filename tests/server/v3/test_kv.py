@@ -266,7 +266,8 @@ def test_an_internal_error_ends_only_its_call(
     backend = SmallBackend()
     caller = Caller(backend)
     backend.is_held = True
-    writing, reading_ = caller.open("KV/Put", put(b"foo")), caller.open("KV/Range", ALL)
+    writing = caller.open("KV/Put", put(b"foo"))
+    reading_ = caller.open("KV/Range", ALL)
     ((_, waiter),) = backend.proposed
     waiter.set_result(None)
     backend.kv_machine.store = None  # type: ignore[assignment]

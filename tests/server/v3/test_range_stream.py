@@ -38,7 +38,8 @@ def parts_of(caller: Caller, stream: int) -> list[rpc.RangeResponse]:
 
 def merged(caller: Caller, stream: int) -> rpc.RangeResponse:
     assert caller.status(stream) == (0, "")
-    parts, whole = parts_of(caller, stream), rpc.RangeResponse()
+    parts = parts_of(caller, stream)
+    whole = rpc.RangeResponse()
     for part in parts[:-1]:
         assert part.kvs
         assert (part.HasField("header"), part.count, part.more) == (False, 0, False)
@@ -62,7 +63,8 @@ def begin(backend: SmallBackend, turns: int, **fields) -> tuple[Caller, int]:
 
 def test_the_merged_messages_are_the_response_of_range() -> None:
     backend = SmallBackend()
-    store, caller = backend.kv_machine.store, Caller(backend)
+    store = backend.kv_machine.store
+    caller = Caller(backend)
     old = fill(store, 40, b"o" * 20_000)
     fill(store, 30, b"n" * 20_000)
     caller.call("KV/DeleteRange", rpc.DeleteRangeRequest(key=b"k00003"), rpc.DeleteRangeResponse)
@@ -88,7 +90,9 @@ def test_a_message_ends_with_the_key_that_fills_it(value_bytes: int) -> None:
 
 @pytest.mark.interpreted
 def test_a_client_that_does_not_read_stops_the_stream_until_it_does(monkeypatch) -> None:
-    backend, sizes, next_part = SmallBackend(), [], RangeCursor.next_part
+    backend = SmallBackend()
+    sizes = []
+    next_part = RangeCursor.next_part
 
     def measured(cursor: RangeCursor, store: Store) -> list[bytes]:
         part = next_part(cursor, store)
@@ -138,7 +142,8 @@ def test_a_compaction_past_the_revision_ends_the_stream() -> None:
 
 
 def test_the_stream_continues_in_a_received_snapshot() -> None:
-    backend, received = SmallBackend(), Store()
+    backend = SmallBackend()
+    received = Store()
     fill(backend.kv_machine.store, 3000, b"old")
     fill(received, 3000, b"old")
     fill(received, 3100, b"new")
@@ -150,8 +155,10 @@ def test_the_stream_continues_in_a_received_snapshot() -> None:
 
 @pytest.mark.parametrize("is_replaced", [False, True])
 def test_versions_on_disk_are_waited_for(is_replaced: bool) -> None:
-    backend, disk = SmallBackend(), MemoryDisk(Random(0))
-    store, caller = backend.kv_machine.store, Caller(backend)
+    backend = SmallBackend()
+    disk = MemoryDisk(Random(0))
+    store = backend.kv_machine.store
+    caller = Caller(backend)
     old = fill(store, 200, b"old" * 200)
     fill(store, 200 if is_replaced else 1, b"new")
     disk.flush(store.engine)
@@ -163,7 +170,8 @@ def test_versions_on_disk_are_waited_for(is_replaced: bool) -> None:
 def test_a_slice_reads_a_bounded_number_of_keys_also_when_it_only_counts() -> None:
     store = Store()
     request = RangeRequest(b"k", b"l")
-    request.revision, request.limit = fill(store, 4 * KEYS_PER_SLICE, b""), 1
+    request.revision = fill(store, 4 * KEYS_PER_SLICE, b"")
+    request.limit = 1
     fill(store, 1, b"")
     cursor = RangeCursor(store, request)
     while not cursor.is_done:

@@ -96,7 +96,8 @@ def test_a_read_of_one_key_equals_a_read_of_its_range_in_a_transaction() -> None
 
 
 def test_range_stream_honours_or_rejects_every_option() -> None:
-    caller, rejected = filled(), set()
+    caller = filled()
+    rejected = set()
     for options in RANGE_OPTIONS:
         request = rpc.RangeRequest(**ALL, **options)
         stream = caller.open("KV/RangeStream", request)

@@ -6,8 +6,11 @@ from etcdpy.server.v3.require_leader import LEADERLESS_CHECKS_MAX, LeaderMonitor
 
 
 def test_renewals_outlast_watches_while_a_leader_is_still_heard():
-    backend, loop, ended = Mock(), Mock(), []
-    monitor, raft = LeaderMonitor(backend, loop), backend.raft
+    backend = Mock()
+    loop = Mock()
+    ended = []
+    monitor = LeaderMonitor(backend, loop)
+    raft = backend.raft
 
     def add(path):
         call = Mock(is_over=False, head=Mock(path=b"/etcdserverpb." + path, requires_leader=True))
@@ -17,7 +20,8 @@ def test_renewals_outlast_watches_while_a_leader_is_still_heard():
         for _ in range(count):
             loop.call_later.call_args.args[1]()
 
-    raft.leader_id, raft.newest_leader = 0, (0, 2)
+    raft.leader_id = 0
+    raft.newest_leader = (0, 2)
     add(b"Watch/Watch")
     check(LEADERLESS_CHECKS_MAX - 1)
     raft.leader_id = 2

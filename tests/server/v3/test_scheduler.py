@@ -8,7 +8,10 @@ class Job:
     """A job of `slices` slices, each of which takes `slice_s`."""
 
     def __init__(self, simulation: "Simulation", name: str, slices: int, slice_s: float) -> None:
-        self.simulation, self.name, self.slices, self.slice_s = simulation, name, slices, slice_s
+        self.simulation = simulation
+        self.name = name
+        self.slices = slices
+        self.slice_s = slice_s
 
     def step(self) -> bool:
         self.simulation.now_s += self.slice_s
@@ -21,7 +24,8 @@ class Simulation:
     """A scheduler with a fake event loop and clock."""
 
     def __init__(self) -> None:
-        self.loop, self.now_s = Loop(), 0.0
+        self.loop = Loop()
+        self.now_s = 0.0
         self.done: list[str] = []
         self.turns = Scheduler(self.loop.call_soon, lambda: self.now_s)
 

@@ -95,8 +95,11 @@ def damage(random: Random, data: bytes) -> bytes:
 
 
 def general_form(write: SingleKeyTxn) -> TxnRequest:
-    compare, txn = Compare(write.operation.key), TxnRequest()
-    compare.target, compare.result, compare.number = write.target, write.result, write.number
+    compare = Compare(write.operation.key)
+    txn = TxnRequest()
+    compare.target = write.target
+    compare.result = write.result
+    compare.number = write.number
     txn.compare = [compare]
     txn.success = [write.operation]
     txn.failure = [RangeRequest(write.operation.key)] if write.has_get else []
@@ -104,7 +107,8 @@ def general_form(write: SingleKeyTxn) -> TxnRequest:
 
 
 def test_a_fast_reader_accepts_only_valid_requests_and_agrees_with_the_general_one() -> None:
-    random, accepted = Random(1), [0, 0]
+    random = Random(1)
+    accepted = [0, 0]
     for _ in range(1500):
         key = random.choice(KEYS)
         for request in (draw_put(random, key), draw_txn(random, key, 300), draw_range(random, key)):
@@ -120,8 +124,10 @@ def test_a_fast_reader_accepts_only_valid_requests_and_agrees_with_the_general_o
                     accepted[0] += 1
                 found, is_serializable = find_lookup(data)
                 if found:
-                    expected, lookup = read_range(data), RangeRequest(found)
-                    lookup.serializable, lookup.limit = is_serializable, min(1, expected.limit)
+                    expected = read_range(data)
+                    lookup = RangeRequest(found)
+                    lookup.serializable = is_serializable
+                    lookup.limit = min(1, expected.limit)
                     assert lookup.encode() == expected.encode(), data
                     accepted[1] += 1
     assert min(accepted) > 300
@@ -130,11 +136,13 @@ def test_a_fast_reader_accepts_only_valid_requests_and_agrees_with_the_general_o
 def draw_calls(random: Random, machine: KVStateMachine) -> Iterator[tuple[str, bytes]]:
     """Yield calls that grant and revoke leases, raise alarms and finally enable authentication."""
     for step in range(330):
-        key, choice = random.choice(KEYS[: random.choice([2, len(KEYS)])]), random.random()
+        key = random.choice(KEYS[: random.choice([2, len(KEYS)])])
+        choice = random.random()
         request: Any
         if step < 3 or choice < 0.02:
             lease = LEASES[4 + step % 3]
-            method, request = "Lease/LeaseGrant", rpc.LeaseGrantRequest(ID=lease, TTL=100)
+            method = "Lease/LeaseGrant"
+            request = rpc.LeaseGrantRequest(ID=lease, TTL=100)
         elif step in (200, 215):
             action = rpc.AlarmRequest.ACTIVATE if step == 200 else rpc.AlarmRequest.DEACTIVATE
             request = rpc.AlarmRequest(action=action, memberID=1, alarm=rpc.NOSPACE)
@@ -144,15 +152,20 @@ def draw_calls(random: Random, machine: KVStateMachine) -> Iterator[tuple[str, b
             yield "Auth/RoleAdd", rpc.AuthRoleAddRequest(name="root").SerializeToString()
             grant = rpc.AuthUserGrantRoleRequest(user="root", role="root")
             yield "Auth/UserGrantRole", grant.SerializeToString()
-            method, request = "Auth/AuthEnable", rpc.AuthEnableRequest()
+            method = "Auth/AuthEnable"
+            request = rpc.AuthEnableRequest()
         elif choice < 0.04:
-            method, request = "Lease/LeaseRevoke", rpc.LeaseRevokeRequest(ID=random.choice(LEASES))
+            method = "Lease/LeaseRevoke"
+            request = rpc.LeaseRevokeRequest(ID=random.choice(LEASES))
         elif choice < 0.2:
-            method, request = "KV/Put", draw_put(random, key)
+            method = "KV/Put"
+            request = draw_put(random, key)
         elif choice < 0.4:
-            method, request = "KV/Range", draw_range(random, key)
+            method = "KV/Range"
+            request = draw_range(random, key)
         else:
-            method, request = "KV/Txn", draw_txn(random, key, machine.store.revision)
+            method = "KV/Txn"
+            request = draw_txn(random, key, machine.store.revision)
         data = request.SerializeToString()
         is_damaged = method.startswith("KV") and random.random() < 0.1
         yield method, damage(random, data) if is_damaged else data
@@ -193,8 +206,10 @@ def state_of(machine: KVStateMachine) -> list[object]:
 
 def serve(seed: int, limits: RequestLimits) -> tuple[list[object], list[bytes], list[object]]:
     """Return the responses and counters, the log and the state after a series of calls."""
-    random, backend = Random(seed), LoggingBackend(limits)
-    caller, machine = Caller(backend), backend.kv_machine
+    random = Random(seed)
+    backend = LoggingBackend(limits)
+    caller = Caller(backend)
+    machine = backend.kv_machine
     watch_all(machine)
     machine.store.engine.cache.max_bytes = 20_000
     outcomes: list[object] = []
@@ -226,7 +241,8 @@ def test_fast_paths_change_no_response_event_or_state(
     follower = KVStateMachine()
     watch_all(follower)
     for index, data in enumerate(log, 5):
-        entry, position = follower.decode(data), EntryPosition(index, 2, 4, is_awaited=False)
+        entry = follower.decode(data)
+        position = EntryPosition(index, 2, 4, is_awaited=False)
         follower.check(entry)
         try:
             while follower.apply(entry, position) is UNFINISHED:
@@ -245,14 +261,16 @@ def test_fast_paths_change_no_response_event_or_state(
 
 
 def test_response_templates_fit_revisions_and_terms_of_any_size() -> None:
-    random, backend = Random(1), SmallBackend()
+    random = Random(1)
+    backend = SmallBackend()
     headers = ResponseHeaders(backend)
     for _ in range(500):
         revision = random.getrandbits(random.choice([1, 7, 8, 15, 22, 29, 63]))
         if random.random() < 0.2:
             backend.raft.term = random.getrandbits(random.choice([1, 8, 20]))
         expected = rpc.TxnResponse(succeeded=True)
-        expected.header.cluster_id, expected.header.member_id = CLUSTER_ID, MEMBER_ID
+        expected.header.cluster_id = CLUSTER_ID
+        expected.header.member_id = MEMBER_ID
         expected.header.revision, expected.header.raft_term = revision, backend.raft.term
         expected.responses.add().response_put.header.revision = put_revision = revision or 1
         fields = maybe_encode_short(TxnResult(revision, True, [PutResult(put_revision, None)]))
@@ -262,7 +280,8 @@ def test_response_templates_fit_revisions_and_terms_of_any_size() -> None:
 
 @pytest.mark.parametrize("succeeded", [False, True])
 def test_a_shared_result_is_repeated_unless_the_response_is_large(succeeded: bool) -> None:
-    expected, result = rpc.TxnResponse(succeeded=succeeded), PutResult(300, None)
+    expected = rpc.TxnResponse(succeeded=succeeded)
+    result = PutResult(300, None)
     for _ in range(100):
         expected.responses.add().response_put.header.revision = 300
     fields = maybe_encode_short(TxnResult(300, succeeded, [result] * 100))

@@ -12,7 +12,9 @@ def test_each_closing_ends_the_open_streams_once_and_rejects_new_ones():
     loop = Mock()
     gate = StreamGate(loop)
     for refusal in ("first", "second"):
-        old, over, new = Mock(is_over=False), Mock(is_over=True), Mock(is_over=False, method=None)
+        old = Mock(is_over=False)
+        over = Mock(is_over=True)
+        new = Mock(is_over=False, method=None)
         gate.add(old)
         gate.add(over)
         gate.update("")

@@ -17,7 +17,8 @@ from tests.server.v3.backend import SmallBackend
 
 
 def test_compacted_history_is_removed_in_slices() -> None:
-    keys, loop = KVStateMachine(), Loop()
+    keys = KVStateMachine()
+    loop = Loop()
     sweeper = CompactionRunner(keys, loop.call_later)
     notified: list[int] = []
     sweeper.when_done(lambda: notified.append(0))
@@ -39,7 +40,8 @@ def test_compacted_history_is_removed_in_slices() -> None:
 
 
 def test_a_stop_leaves_the_rest_unswept() -> None:
-    keys, loop = KVStateMachine(), Loop()
+    keys = KVStateMachine()
+    loop = Loop()
     sweeper = CompactionRunner(keys, loop.call_later)
     sweeper.stop()
     for _ in range(2):
@@ -53,7 +55,8 @@ def test_a_stop_leaves_the_rest_unswept() -> None:
 
 
 def test_held_versions_do_not_count_and_are_removed_without_a_new_entry() -> None:
-    keys, loop = KVStateMachine(), Loop()
+    keys = KVStateMachine()
+    loop = Loop()
     sweeper = CompactionRunner(keys, loop.call_later)
     for _ in range(100):
         keys.store.put(b"foo", b"v" * 400, 0)
@@ -71,8 +74,10 @@ def test_held_versions_do_not_count_and_are_removed_without_a_new_entry() -> Non
 
 
 def test_freed_memory_is_reported_after_a_deletion_and_after_its_compaction() -> None:
-    backend, loop = SmallBackend(), Loop()
-    keys, value = backend.kv_machine, bytes(SHRINK_BYTES // 4)
+    backend = SmallBackend()
+    loop = Loop()
+    keys = backend.kv_machine
+    value = bytes(SHRINK_BYTES // 4)
     sweeper = CompactionRunner(keys, loop.call_later)
     freed: list[int] = []
     sweeper.on_freed = freed.append

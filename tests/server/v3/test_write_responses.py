@@ -84,7 +84,8 @@ def test_the_previous_values_of_a_deletion_are_loaded_as_the_client_reads() -> N
 
 
 def test_a_large_value_is_returned_by_each_kind_of_write() -> None:
-    member, value = Member(), b"v" * 200_000
+    member = Member()
+    value = b"v" * 200_000
     caller = member.crowd.connect("one")
     for key in (b"a", b"b", b"c"):
         member.store.put(key, value, 0)

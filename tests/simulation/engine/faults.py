@@ -38,7 +38,8 @@ def bad_read(world: World, action: Action) -> None:
 
 def _damage_record(world: World, member: SimulatedMember, random: Random) -> None:
     """Flip a bit on the disk, in records that the index holds too."""
-    directory, files = member.data_dir.versions, member.keys.store.engine.files
+    directory = member.data_dir.versions
+    files = member.keys.store.engine.files
     if world.by_id[member.id].files.on_operation is not None:
         return
     records = [
@@ -84,7 +85,8 @@ def damage_snapshot(world: World, action: Action) -> None:
 
 def _damage_index(member: SimulatedMember, found: SnapshotInfo, random: Random) -> bool:
     """Damage an index that the records can restore exactly; return whether there was one."""
-    data_dir, directory = member.data_dir, member.data_dir.versions
+    data_dir = member.data_dir
+    directory = member.data_dir.versions
     with SnapshotReader(data_dir.files, found.path, data_dir.store_id) as reader:
         manifest = read_manifest(reader)
     if not manifest:
@@ -95,7 +97,8 @@ def _damage_index(member: SimulatedMember, found: SnapshotInfo, random: Random) 
     except FatalError:
         return False
     name = index_name(state.number)
-    path, size = join(directory.path, name), directory.size_of(name)
+    path = join(directory.path, name)
+    size = directory.size_of(name)
     # Only the index has the sub-revisions of versions whose revisions are compacted.
     if next(read_index(directory, state)).record.serial >= _first_change(member):
         with suppress(FatalError), opened(data_dir.files, path) as handle:

@@ -20,14 +20,19 @@ _NO_CACHE = ValueCache(0)
 def inspected(store: Store) -> Iterator[None]:
     """Make the store use blocking reads within the `with` block."""
     engine = store.engine
-    reader, cache, recover = engine.reader, engine.cache, engine.recover
+    reader = engine.reader
+    cache = engine.cache
+    recover = engine.recover
     if isinstance(reader, BackgroundReader):
-        engine.reader, engine.cache = reader._directory, _NO_CACHE
+        engine.reader = reader._directory
+        engine.cache = _NO_CACHE
         engine.recover = partial(_read_entry, reader._directory)
     try:
         yield
     finally:
-        engine.reader, engine.cache, engine.recover = reader, cache, recover
+        engine.reader = reader
+        engine.cache = cache
+        engine.recover = recover
 
 
 def _read_entry(directory: VersionDirectory, record: Record) -> bytes:

@@ -34,7 +34,8 @@ class SimulatedEngine:
         self, host: Host, member: "SimulatedMember", loop: VirtualLoop, random: Random
     ) -> None:
         """Put the faults in place. Create the runner after this, and pass it to `attach`."""
-        sizes, directory = host.profile.engine, member.data_dir.versions
+        sizes = host.profile.engine
+        directory = member.data_dir.versions
         self.failure: FatalError | None = None  # for which the engine has stopped the member
         self.tasks = Tasks(loop, member.draw_disk_time, partial(host.writing, member))
         self.reads = FaultyReads(directory.files, self.tasks, random, sizes.miss_share, host.count)

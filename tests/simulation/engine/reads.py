@@ -63,7 +63,8 @@ class FaultyReads:
         fault = self.fault
         if fault is None or not data:
             return data
-        self.fault, self.has_met_fault = None, True
+        self.fault = None
+        self.has_met_fault = True
         self._count(fault.value)
         if fault is ReadFault.FAILURE:
             raise OSError(errno.EIO, "Input/output error")

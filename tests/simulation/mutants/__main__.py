@@ -25,7 +25,8 @@ def main(arguments: Sequence[str]) -> int:
         if options.only in defect.name and defect.is_v3 >= options.keys
     ]
     print("| after | mutant | caught by |\n|---|---|---|")
-    alive, began_s = [], time.monotonic()
+    alive = []
+    began_s = time.monotonic()
     with ProcessPoolExecutor(options.processes, get_context("spawn")) as pool:
         checks = pool.map(partial(hunt, seeds_max=options.seeds), names)
         for name, check in zip(names, checks, strict=True):

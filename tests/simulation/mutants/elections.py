@@ -104,9 +104,11 @@ def configuration_not_in_snapshot(patches: Patches) -> None:
     before = replication._maybe_restore
 
     def maybe_restore(state: State, meta: SnapshotMeta, starts: Sequence[TermStart]) -> None:
-        voters, learners = state.voters, state.learners
+        voters = state.voters
+        learners = state.learners
         before(state, meta, starts)
-        state.voters, state.learners = voters, learners
+        state.voters = voters
+        state.learners = learners
 
     patches.replace(replication, "_maybe_restore", maybe_restore)
 

@@ -58,7 +58,8 @@ def older_snapshot_not_held(patches: Patches) -> None:
 
 @v3_mutant("rewritten version file is never removed")
 def never_removed(patches: Patches) -> None:
-    before, kept = Engine.replace_files, list[object]()
+    before = Engine.replace_files
+    kept = list[object]()
 
     def replace_files(
         self: Engine, sources: Sequence[VersionFile], targets: list[VersionFile]

@@ -37,7 +37,8 @@ def only_committed_terms_compared(patches: Patches) -> None:
         start = log.terms.find(term)
         return start is not None and start.index <= log.commit
 
-    by_fingerprint, by_start = log_conflicts.find_second_leader, log_conflicts._find_start_conflict
+    by_fingerprint = log_conflicts.find_second_leader
+    by_start = log_conflicts._find_start_conflict
 
     def find_second_leader(log: RaftLog, term: int, fingerprint: int) -> str:
         return by_fingerprint(log, term, fingerprint) if committed(log, term) else ""

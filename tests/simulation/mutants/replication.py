@@ -149,7 +149,8 @@ def committed_truncated(patches: Patches) -> None:
         if self.find_term(index) != term:
             return None
         if entries:
-            first, self.last_index = entries[0].index, entries[-1].index
+            first = entries[0].index
+            self.last_index = entries[-1].index
             if first < self.offset:
                 self.offset, self.unstable = first, list(entries)
             else:

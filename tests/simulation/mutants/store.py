@@ -314,7 +314,8 @@ def large_row_dropped(patches: Patches) -> None:
     def pack_last_rows(captures: Captures) -> list[PackedRows]:
         blocks: list[PackedRows] = []
         for number, capture in captures.items():
-            packer, rows = Packer(number), capture.final_rows()
+            packer = Packer(number)
+            rows = capture.final_rows()
             packer.add(next(rows))
             blocks.append(packer.end())
             blocks += filter(None, map(packer.add, rows))
@@ -323,7 +324,8 @@ def large_row_dropped(patches: Patches) -> None:
 
     def pack_closing_rows(captures: Captures) -> Iterator[PackedRows | None]:
         for number, capture in captures.items():
-            packer, rows = Packer(number), capture.closing_rows()
+            packer = Packer(number)
+            rows = capture.closing_rows()
             for first in islice(rows, 1):
                 packer.add(first)
             yield from map(packer.add, rows)

@@ -43,7 +43,8 @@ def gap_before_live(patches: Patches) -> None:
 @v3_mutant("watch that starts during a revision receives only the rest of it")
 def joined_mid_revision(patches: Patches) -> None:
     def join(self: WatchHub, watcher: Watcher, store: Store) -> None:
-        watcher.group, self.is_watched = None, True
+        watcher.group = None
+        self.is_watched = True
         self._synced.add(watcher, store.revision + 1)
 
     patches.replace(WatchHub, "_join", join)
@@ -112,7 +113,8 @@ def events_sent_again(patches: Patches) -> None:
 @v3_mutant("later revision is sent before an earlier one")
 def sent_out_of_order(patches: Patches) -> None:
     def take_batches(self: WatchHub) -> list[EventBatch]:
-        found, self._batches = self._batches[::-1], []
+        found = self._batches[::-1]
+        self._batches = []
         return found
 
     patches.replace(WatchHub, "take_batches", take_batches)

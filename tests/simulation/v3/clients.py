@@ -129,12 +129,14 @@ class V3Clients:
 
     def _transaction(self, b: int, c: int) -> TxnRequest:
         """Return a transaction that writes `PAIR` if a comparison holds, and otherwise one key."""
-        request, value = TxnRequest(), self._new_value()
+        request = TxnRequest()
+        value = self._new_value()
         compare = Compare(self._key(b))
         compare.target, compare.number = TARGET_MOD, max(0, self.acknowledged - c % 4)
         compare.result = c % 3
         if b % 3 == 0:  # the value may have to be read from disk during apply
-            compare.target, compare.number = TARGET_VALUE, 0
+            compare.target = TARGET_VALUE
+            compare.number = 0
             compare.operand = b"%d" % (self._count - c % 8)
         request.compare = [compare] if c % 5 else []
         request.success = [PutRequest(PAIR[0], value), RangeRequest(*ALL)]
@@ -191,7 +193,8 @@ class V3Clients:
 
         user, auth_revision = user_of(member, self._count)
         if is_root and user:
-            user, auth_revision = ROOT, 0
+            user = ROOT
+            auth_revision = 0
         command = Command(kind, request, None, user, auth_revision)
         member.propose_v3(command, Promise(on_outcome))
 
@@ -262,7 +265,8 @@ class V3Clients:
             raise Violation(RIGHT_RESPONSES, f"a read at {revision} was rejected: {error}")
 
     def _check_response(self, read: PendingRead) -> None:
-        result, request = read.reading.result, read.request
+        result = read.reading.result
+        request = read.request
         self._check_time(result, read.floor)
         _check_pair([result])
         model = self._truth.at(result.revision)

@@ -61,7 +61,9 @@ class LeaseClient:
 
     def release(self) -> None:
         """Forget the lease and the lock."""
-        self.lease, self.until, self.is_holding = 0, 0, False
+        self.lease = 0
+        self.until = 0
+        self.is_holding = False
 
 
 class LeaseClients:
@@ -118,7 +120,8 @@ class LeaseClients:
         self._write(member, commands.LEASE_REVOKE, expiry, lambda _: None)
 
     def _query(self, member: "SimulatedMember", client: LeaseClient, *, is_renewal: bool) -> None:
-        id_, sent_at = client.lease, self._scheduler.now
+        id_ = client.lease
+        sent_at = self._scheduler.now
 
         def on_response(left: TimeLeft | Any) -> None:
             if not isinstance(left, TimeLeft) or client.lease != id_:
@@ -143,10 +146,12 @@ class LeaseClients:
 
     def _lock(self, member: "SimulatedMember", client: LeaseClient) -> None:
         """Create the lock key if it does not exist. No two clients may hold the lock at once."""
-        id_, request = client.lease, TxnRequest()
+        id_ = client.lease
+        request = TxnRequest()
         put = PutRequest(LOCK, b"%d" % client.number)
         put.lease = id_
-        request.compare, request.success = [Compare(LOCK)], [put]
+        request.compare = [Compare(LOCK)]
+        request.success = [put]
 
         def on_response(result: Result) -> None:
             assert isinstance(result, TxnResult)

@@ -39,7 +39,8 @@ PAUSE_S = 0.02
 CLIENTS_MAX = 16
 ROUNDS_MAX = 20  # progress requests within which a client must receive all events
 
-NOPUT, NODELETE = rpc_pb2.WatchCreateRequest.NOPUT, rpc_pb2.WatchCreateRequest.NODELETE
+NOPUT = rpc_pb2.WatchCreateRequest.NOPUT
+NODELETE = rpc_pb2.WatchCreateRequest.NODELETE
 
 
 class Connection:

@@ -134,7 +134,8 @@ def _start_coverage(directory: str):
 
 def _report_coverage(coverage) -> bool:
     coverage.combine()
-    statements, missing = Counter(), Counter()
+    statements = Counter()
+    missing = Counter()
     for package in COVERED:
         for file in (_SOURCE / package).rglob("*.py"):
             _, found, _, missed, _ = coverage.analysis2(str(file))

@@ -15,7 +15,9 @@ from tests.simulation.whole.system.install import EPOCH_S
 from tests.simulation.whole.system.kernel import KERNEL, Process, current_process
 from tests.simulation.whole.world import World, is_awake, is_connected
 
-HOUR_S, DAY_S, YEAR_S = 3600, 86_400, 365 * 86_400
+HOUR_S = 3600
+DAY_S = 86_400
+YEAR_S = 365 * 86_400
 ERRORS_S = (0, -EPOCH_S, *(sign * one for one in (0.9, 5, 45, HOUR_S, YEAR_S) for sign in (1, -1)))
 #: The time for a dial and a ping.
 CONTACT_S = 3.0
@@ -41,7 +43,8 @@ class Clocks:
         while stamp_ns in self.stamps:
             stamp_ns += 1
         process = current_process()
-        state, sure = _find_state(process), self._sure.get(process)
+        state = _find_state(process)
+        sure = self._sure.get(process)
         is_in_doubt = voter_count == 2 or state != sure
         ahead_s = stamp_ns / 1e9 - EPOCH_S - KERNEL.now
         if state == sure or not process.machine.jump_count:  # only its own jump looks like a freeze
@@ -54,7 +57,8 @@ class Clocks:
 
     def _find_hidden_freeze_s(self, process: Process) -> float:
         """A limit: a freeze cannot be measured if the clock was also set, or seems corrected."""
-        machine, (jump_count, frozen_s) = process.machine, self._sure.get(process, (0, 0.0))
+        machine = process.machine
+        (jump_count, frozen_s) = self._sure.get(process, (0, 0.0))
         freeze_s = machine.frozen_s - frozen_s
         seems_corrected = abs(machine.clock_error_s + freeze_s) < TOLERANCE_S
         return freeze_s if seems_corrected or machine.jump_count > jump_count else 0.0
@@ -99,7 +103,8 @@ class Clocks:
             await asyncio.sleep(chance.uniform(0, pause_s_max))
 
     async def _watch_contacts(self) -> None:
-        nodes, since_s = self._world.nodes, {}
+        nodes = self._world.nodes
+        since_s = {}
         while True:
             states = [
                 (node.process, _find_state(node.process))

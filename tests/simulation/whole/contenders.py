@@ -37,7 +37,8 @@ PROGRESS_S = 45.0
 
 class Lock:
     name = b"/lock"
-    acquire_path, release_path = "/v3lockpb.Lock/Lock", "/v3lockpb.Lock/Unlock"
+    acquire_path = "/v3lockpb.Lock/Lock"
+    release_path = "/v3lockpb.Lock/Unlock"
 
     def request(self, lease: int):
         return lock_pb2.LockRequest(name=self.name, lease=lease)
@@ -50,7 +51,8 @@ class Lock:
 
 class Election:
     name = b"/election"
-    acquire_path, release_path = "/v3electionpb.Election/Campaign", "/v3electionpb.Election/Resign"
+    acquire_path = "/v3electionpb.Election/Campaign"
+    release_path = "/v3electionpb.Election/Resign"
 
     def request(self, lease: int):
         return election_pb2.CampaignRequest(name=self.name, lease=lease, value=b"%d" % lease)
@@ -75,7 +77,8 @@ class Contenders:
     """Several clients for one lock, and as many for one election."""
 
     def __init__(self, world: World, holders: Holders, seed: int):
-        self._world, self._holders = world, holders
+        self._world = world
+        self._holders = holders
         self._chance = random.Random(f"contenders {seed}")
         self._clients = {node: Client(node.client_url) for node in world.nodes}
         self._turns: list[Turn] = []
@@ -104,7 +107,9 @@ class Contenders:
         ]
 
     async def _contend(self, recipe: Lock | Election) -> None:
-        chance, lease, is_done = self._chance, None, False
+        chance = self._chance
+        lease = None
+        is_done = False
         while not is_done:
             nodes = chance.sample(self._world.nodes, len(self._world.nodes))
             lease = lease or await self._holders.hold(nodes, ttl_s=TTL_S)

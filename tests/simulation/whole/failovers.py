@@ -133,7 +133,8 @@ class _Failover:
         self._tasks: list[asyncio.Task] = []
 
     async def run(self) -> None:
-        world, cluster = self._world, self._cluster
+        world = self._world
+        cluster = self._cluster
         leader, *followers = await list_voters(world)
         successor_id = (await followers[0].call("maintenance/status"))["header"]["member_id"]
         survivors = [*followers] if self._is_fatal else [*followers, leader]

@@ -40,7 +40,8 @@ async def power_cut(_world: World, node: Node):
 
 @asynccontextmanager
 async def pause(_world: World, node: Node, *, is_frozen: bool = False):
-    process, began_s = node.process, KERNEL.now
+    process = node.process
+    began_s = KERNEL.now
     process.pause()
     yield
     if (is_frozen or node.is_frozen_by_pause) and node.process is process:
@@ -130,7 +131,8 @@ def watch_overload(world: World):
     All writes and the followers' reads wait for these links, so no deadline holds while the clients
     ask for more than they carry. A follower's full links excuse nothing.
     """
-    began_s, (narrowest, wider) = KERNEL.now, NARROW_RATES
+    began_s = KERNEL.now
+    (narrowest, wider) = NARROW_RATES
     carried = {link: link.carried_bytes for link in LINKS.values()}
 
     async def relieve() -> bool:
@@ -174,7 +176,8 @@ async def clone(world: World, node: Node):
     image = node.disk.copy()
     await world.write(3)
     copy = Node(node.name, world.new_address(), dict(node.flags))
-    copy.machine.name, copy.machine.disk = f"{node.name}-clone", image
+    copy.machine.name = f"{node.name}-clone"
+    copy.machine.disk = image
     listed = "join" if world.mode is Mode.JOIN else "initial_cluster"
     copy.flags[listed] = copy.peer_url if listed == "join" else f"{copy.name}={copy.peer_url}"
     copy.start()

@@ -94,7 +94,8 @@ class Holder:
             await asyncio.sleep(RETRY_S)
 
     async def renew_once(self, node: Node) -> None:
-        client, sent_s = Client(node.client_url), KERNEL.now
+        client = Client(node.client_url)
+        sent_s = KERNEL.now
         request = rpc.LeaseKeepAliveRequest(ID=self.id)
         response = await call(client, "Lease/LeaseKeepAlive", request, 10.0)
         await client.close()
@@ -103,7 +104,8 @@ class Holder:
         self._note_response(response.TTL, sent_s)
 
     async def _renew_on(self, stream: Stream, node: Node) -> None:
-        request, url = rpc.LeaseKeepAliveRequest(ID=self.id).SerializeToString(), node.client_url
+        request = rpc.LeaseKeepAliveRequest(ID=self.id).SerializeToString()
+        url = node.client_url
         sent: deque[float] = deque()
         due_s = KERNEL.now
         while stream.status is None and node.client_url == url and self.ended_s == inf:
@@ -137,7 +139,8 @@ class Holders:
 
     def __init__(self, world: World):
         self.all: list[Holder] = []
-        self._world, self._ids = world, count(1)
+        self._world = world
+        self._ids = count(1)
         self._looking = world.spawn(self._keep_looking())
 
     async def grant(self, ttl_s: int = TTL_S) -> Holder:
@@ -145,7 +148,8 @@ class Holders:
         nodes = cycle(self._world.nodes)
 
         async def attempt() -> Holder | None:
-            holder, client = Holder(next(self._ids), ttl_s), Client(next(nodes).client_url)
+            holder = Holder(next(self._ids), ttl_s)
+            client = Client(next(nodes).client_url)
             await call(client, "Lease/LeaseGrant", rpc.LeaseGrantRequest(ID=holder.id, TTL=ttl_s))
             put = await call(client, "KV/Put", rpc.PutRequest(key=holder.key, lease=holder.id))
             await client.close()
@@ -196,7 +200,8 @@ class Holders:
                 await client.close()
 
     def _note_keys(self, response: rpc.RangeResponse) -> None:
-        keys, header = {one.key for one in response.kvs}, response.header
+        keys = {one.key for one in response.kvs}
+        header = response.header
         for holder in self.all:
             is_known = header.cluster_id == holder.cluster_id and header.revision >= holder.revision
             if is_known and holder.key not in keys:
@@ -207,7 +212,8 @@ class Holders:
 async def holding_leases(world: World, seed: int):
     """Check the three rules. There must be one history meanwhile, and no fault at the end."""
     world.note("lease holders")
-    chance, holders = random.Random(f"holders {seed}"), Holders(world)
+    chance = random.Random(f"holders {seed}")
+    holders = Holders(world)
     everywhere = await holders.hold(*([node] for node in world.nodes))
     await holders.hold(chance.sample(world.nodes, len(world.nodes)))
     dying = await holders.hold(chance.sample(world.nodes, len(world.nodes)))

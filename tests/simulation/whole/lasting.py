@@ -55,7 +55,9 @@ FAULTS = (
 
 async def run_seed(seed: int, fault=None, victim_count: int = 0) -> World:
     """The arguments replace what the seed draws. Such victims begin with the leader."""
-    world, written_s, numbers = World(seed, Mode.JOIN, 3), {}, count(1)
+    world = World(seed, Mode.JOIN, 3)
+    written_s = {}
+    numbers = count(1)
     chance = world.random
     world.back_up_continuously()
     await create_cluster(world)
@@ -83,7 +85,8 @@ async def run_seed(seed: int, fault=None, victim_count: int = 0) -> World:
 
     world.spawn(keep_writing(chance.choice((2, 10, 30))))
     await asyncio.sleep(20.0)
-    fault, voters = fault or FAULTS[seed % len(FAULTS)], await list_voters(world)
+    fault = fault or FAULTS[seed % len(FAULTS)]
+    voters = await list_voters(world)
     async with AsyncExitStack() as stack:
         for node in voters[:victim_count] or chance.sample(voters, chance.randint(1, 3)):
             world.note(f"lasting fault: {fault.__name__.replace('_', ' ')}", node)

@@ -61,7 +61,8 @@ class Ledger:
 
     async def write(self, node: Node) -> int:
         """Make one write, and check what it has read. Return its number if it was acknowledged."""
-        number, known = next(self._numbers), {*self.writes}
+        number = next(self._numbers)
+        known = {*self.writes}
         put = {"key": _encode(f"/ledger/{number}"), "value": _encode(f"~W{number:06}~")}
         operations = [{"request_range": _ALL_KEYS}, {"request_put": put}]
         if response := await node.call("kv/txn", success=operations):

@@ -13,7 +13,8 @@ from tests.simulation.whole.system.disks import ROOT, Disk
 from tests.simulation.whole.system.kernel import KERNEL, Machine, Process
 
 DATA = f"{ROOT}/data"
-CLIENT_PORT, PEER_PORT = 2379, 2380
+CLIENT_PORT = 2379
+PEER_PORT = 2380
 REQUEST_S = 2.0
 STOP_S = 15.0
 #: The supervisor's pause before a restart doubles from the first value to the second.
@@ -24,7 +25,8 @@ _NEEDS_LOGIN = re.compile("user name is empty|invalid auth token")
 
 class Node:
     def __init__(self, name: str, ip: str, flags: dict[str, str]):
-        self.name, self.flags = name, flags
+        self.name = name
+        self.flags = flags
         self.machine = Machine(name, ip, Disk())
         self.client_port = CLIENT_PORT
         self.process: Process | None = None
@@ -76,7 +78,8 @@ class Node:
             self._spawn(self.arguments(**once))
 
     def _spawn(self, arguments: list[str]) -> None:
-        self.machine.is_on, self.started_with = True, arguments
+        self.machine.is_on = True
+        self.started_with = arguments
         self.process = Process(self.machine, partial(product.run, arguments))
         self.process.on_exit = self._on_exit
 
@@ -149,7 +152,8 @@ class Node:
 
     async def log_in(self, password: str) -> str:
         """Return a token of v3's root, or "" if the login has failed."""
-        process, login = self.process, {"name": "root", "password": password}
+        process = self.process
+        login = {"name": "root", "password": password}
         status, text = await self.send("/v3/auth/authenticate", login)
         self._tokens = {process: json.loads(text)["token"]} if status == 200 else {}
         return self._tokens.get(process, "")
@@ -164,7 +168,8 @@ class Node:
     ):
         """Like `request`, but with no credentials other than `authorization`."""
         content = b"" if body is None else json.dumps(body).encode()
-        method, writer = method or ("GET" if body is None else "POST"), None
+        method = method or ("GET" if body is None else "POST")
+        writer = None
         head = request_head(method, path, len(content), authorization)
         try:
             async with asyncio.timeout(timeout_s):

@@ -55,7 +55,8 @@ async def restore_service(world: World) -> None:
 
 async def _settle(world: World, settle_s: float) -> tuple[dict[Node, str], dict[Node, str]]:
     """Return the roles, and what each member without one says."""
-    roles, changed_s = {}, KERNEL.now
+    roles = {}
+    changed_s = KERNEL.now
     while True:
         if roles != (roles := await world.find_roles()):
             changed_s = KERNEL.now
@@ -237,7 +238,8 @@ async def recover(world: World, node: Node, *, may_stop: bool = False) -> bool:
 
 def _find_member_to_stop(world: World, output: str) -> Node | None:
     """Return a running member that the error of `etcdpy recover` says to stop."""
-    hidden, lost = HIDDEN.search(output), MUST_NOT_RUN.search(output)
+    hidden = HIDDEN.search(output)
+    lost = MUST_NOT_RUN.search(output)
     for node in world.nodes:
         if node.is_running and (
             (hidden and f"starting member {hidden[1]} " in "".join(node.process.output))

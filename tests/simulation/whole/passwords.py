@@ -18,7 +18,8 @@ MISMATCH = "does not hold the password of root"
 #: The share of the seeds that draw the flag.
 SHARE = 0.2
 #: A member gets requests this soon after its start, and then at the longer interval.
-POLL_S, REPEAT_S = 0.01, 3.0
+POLL_S = 0.01
+REPEAT_S = 3.0
 _KEY = {"key": "L2Fub255bW91cw=="}
 #: The method, path and body of a read and a write in each API.
 _REQUESTS = (

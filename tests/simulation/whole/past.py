@@ -67,7 +67,8 @@ async def run_seed(seed: int) -> World:
 
 
 def _draw_procedure(world: World):
-    is_small, has_repairs = len(world.nodes) < 5, world.mode is not Mode.PLAIN
+    is_small = len(world.nodes) < 5
+    has_repairs = world.mode is not Mode.PLAIN
     weights = {
         procedures.repair: 1 if world.repair_counts else 4,
         procedures.restore: 2,

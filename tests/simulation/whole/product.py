@@ -70,7 +70,8 @@ async def resize(client_url: str, size: int, member_ids: list[str], token: str =
     from etcdpy.http.grpc.client import Client
     from etcdpy.pb.messages.api_status import ResizeRequest
 
-    client, request = Client(client_url), ResizeRequest(size=size, remove=member_ids)
+    client = Client(client_url)
+    request = ResizeRequest(size=size, remove=member_ids)
     metadata = [(b"token", token.encode())] if token else []
     result = await client.call(RESIZE_PATH, request.encode(), metadata=metadata, timeout_s=5.0)
     await client.close()
@@ -142,7 +143,8 @@ def disable_resending(machines) -> None:
     from etcdpy.cluster.apply.applier import EntryApplier
     from etcdpy.consensus.messages import Message
 
-    make_policy, is_confined = EntryApplier.resend_policy, Message.is_confined.fget
+    make_policy = EntryApplier.resend_policy
+    is_confined = Message.is_confined.fget
 
     def is_old() -> bool:
         return current_process().machine in machines
@@ -169,7 +171,8 @@ def observing_tree(on_event, on_sync, on_stamp):
     """
     from etcdpy.tree.tree import Tree
 
-    publish, expire = Tree._publish, Tree.expire
+    publish = Tree._publish
+    expire = Tree.expire
 
     def observed_publish(tree, event, *arguments):
         on_event(event)
@@ -180,11 +183,13 @@ def observing_tree(on_event, on_sync, on_stamp):
         on_sync(now_ns, spares_renewed)
         return events
 
-    Tree._publish, Tree.expire = observed_publish, observed_expire
+    Tree._publish = observed_publish
+    Tree.expire = observed_expire
     _stamp_observers.append(on_stamp)
     yield
     _stamp_observers.remove(on_stamp)
-    Tree._publish, Tree.expire = publish, expire
+    Tree._publish = publish
+    Tree.expire = expire
 
 
 def _observe_stamps() -> None:
@@ -234,5 +239,6 @@ def _shorten_limits() -> None:
     from etcdpy.server.healing import planner
     from etcdpy.store.wal.writer import Limits
 
-    planner.PROMOTE_AFTER_S, planner.EVICT_AFTER_S = PROMOTE_AFTER_S, EVICT_AFTER_S
+    planner.PROMOTE_AFTER_S = PROMOTE_AFTER_S
+    planner.EVICT_AFTER_S = EVICT_AFTER_S
     Limits.__init__.__defaults__ = (1024, 512, *Limits.__init__.__defaults__[2:])

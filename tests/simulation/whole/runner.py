@@ -100,7 +100,9 @@ def has_clock_faults(seed: int) -> bool:
 
 def _run(name: str, is_traced: bool) -> Result:
     seed = int(name) if name.isdigit() else int(hashlib.sha256(name.encode()).hexdigest()[:8], 16)
-    digest, counts, directory = hashlib.sha256(), {}, f"{Path.cwd()}/"
+    digest = hashlib.sha256()
+    counts = {}
+    directory = f"{Path.cwd()}/"
 
     def trace(process: Process, text: str) -> None:
         line = f"{KERNEL.now - BOOT_S:.6f} {process.machine.name} {text}".replace(directory, "")
@@ -125,7 +127,8 @@ def _run(name: str, is_traced: bool) -> Result:
             process.kill(0)
 
     install.replace_the_rest(seed)
-    KERNEL.on_output, violation = trace, ""
+    KERNEL.on_output = trace
+    violation = ""
     KERNEL.at(BOOT_S + DURATION_MAX_S, fail, "the run does not end")
     process = Process(Machine("operator", "10.0.1.1"), main)
     try:

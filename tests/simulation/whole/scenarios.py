@@ -149,7 +149,8 @@ async def hit_minority(world: World) -> None:
     victims = chance.sample(voters, (len(voters) - 1) // 2) + others
     passing = faults.MISHAPS + (faults.LOSSES if world.mode is not Mode.PLAIN else ())
     exits = {node: node.exit_count for node in world.nodes if node not in victims}
-    began_s, absent = KERNEL.now, []
+    began_s = KERNEL.now
+    absent = []
     async with AsyncExitStack() as stack:
         for node in victims:
             fault = chance.choice(chance.choice((faults.OUTAGES, passing)))
@@ -284,7 +285,8 @@ async def _roll_out_password(world: World) -> None:
 
 async def _remove_retired_standbys(world: World) -> None:
     """Follow the check's remedy, because the cluster would remove them only after an hour."""
-    node, urls = world.nodes[0], {one.peer_url for one in world.nodes}
+    node = world.nodes[0]
+    urls = {one.peer_url for one in world.nodes}
 
     async def are_removed() -> bool:
         members = await world.list_members(node)

@@ -45,7 +45,8 @@ async def run_seed(seed: int) -> World:
 
 async def _hit_v3_clients(world: World, seed: int) -> None:
     async with holding_leases(world, seed) as holders:
-        contenders, writers = Contenders(world, holders, seed), Writers(world, seed)
+        contenders = Contenders(world, holders, seed)
+        writers = Writers(world, seed)
         lost_leases = []
         for _ in range(world.random.choice((1, 1, 2))):
             lost_leases += await _hit(world, holders)
@@ -57,7 +58,8 @@ async def _hit_v3_clients(world: World, seed: int) -> None:
 
 async def _interrupt_cluster(world: World) -> None:
     """A majority of the voters, or all of them, have the same fault at once."""
-    chance, voters = world.random, await list_voters(world)
+    chance = world.random
+    voters = await list_voters(world)
     fault = chance.choice((faults.kill, faults.power_cut, faults.pause, faults.stalled_disk))
     victims = chance.sample(voters, chance.choice((len(voters) // 2 + 1, len(voters))))
     world.note(f"fault: {fault.__name__.replace('_', ' ')} of a majority", victims)
@@ -71,7 +73,8 @@ async def _interrupt_cluster(world: World) -> None:
 
 def _create_world(seed: int) -> World:
     chance = random.Random(f"shape {seed}")
-    has_standby, has_defaults = chance.random() < 0.3, chance.random() < 0.5
+    has_standby = chance.random() < 0.3
+    has_defaults = chance.random() < 0.5
     mode = Mode.JOIN if has_standby else chance.choice([*Mode])
     world = World(seed, mode, chance.choice((1, 3, 3, 3, 3, 5, 5)))
     if has_standby:

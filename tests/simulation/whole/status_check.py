@@ -15,7 +15,8 @@ async def fetch_report(node: Node) -> dict | None:
     from etcdpy.pb.messages.api_status import ActivityResponse
     from etcdpy.pb.snapshot_v2 import v2_metadata
 
-    client, login = Client(node.client_url), v2_metadata(b"root", node.password.encode())
+    client = Client(node.client_url)
+    login = v2_metadata(b"root", node.password.encode())
     result = await client.call(ACTIVITY_PATH, b"", metadata=login, timeout_s=REQUEST_S)
     await client.close()
     return json.loads(ActivityResponse.read(result.message).report) if result.status.is_ok else None

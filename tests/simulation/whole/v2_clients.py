@@ -79,7 +79,10 @@ class Watch:
     """Moves from member to member with a `waitIndex`. A path that ends with "/" is recursive."""
 
     def __init__(self, clients: "Clients", path: str, since: int, *, is_stream: bool):
-        self._clients, self._path, self._since, self._is_stream = clients, path, since, is_stream
+        self._clients = clients
+        self._path = path
+        self._since = since
+        self._is_stream = is_stream
 
     def __repr__(self):
         return f"the {'stream' if self._is_stream else 'watch'} of {self._path} from {self._since}"
@@ -91,9 +94,11 @@ class Watch:
         return None
 
     async def run(self) -> None:
-        clients, chance = self._clients, self._clients.chance
+        clients = self._clients
+        chance = self._clients.chance
         while True:
-            is_calm, since = clients.is_calm, self._since
+            is_calm = clients.is_calm
+            since = self._since
             with suppress(OSError):
                 async with asyncio.timeout(None if is_calm else chance.uniform(1, 8)):
                     await self._ask(chance.choice(clients.world.nodes))
@@ -116,7 +121,8 @@ class Watch:
             writer.close()
 
     def _check(self, response: dict, node: Node) -> None:
-        wanted, counts = self.find_next(), self._clients.world.counts
+        wanted = self.find_next()
+        counts = self._clients.world.counts
         if "node" in response:
             if (change := Change.parse(response)) != wanted:
                 fail(f"{self} got {change} from {node}, and not {wanted}")
@@ -131,7 +137,9 @@ class Watch:
 
 class Clients:
     def __init__(self, world: World, chance: random.Random, history_count: int):
-        self.world, self.chance, self.history_count = world, chance, history_count
+        self.world = world
+        self.chance = chance
+        self.history_count = history_count
         self.clocks = Clocks(world)
         self.record = Record(self.clocks)
         self.is_calm = False  # the faults have ended, so a watch stays where it is
@@ -140,7 +148,8 @@ class Clients:
     @asynccontextmanager
     async def running(self, clock_chance: random.Random | None):
         """There must be one history meanwhile, and no fault at the end."""
-        world, record = self.world, self.record
+        world = self.world
+        record = self.record
         world.note("v2 clients", f"with a history of {self.history_count}")
         with product.observing_tree(record.on_event, record.on_sync, self.clocks.on_stamp):
             await put(world, "/ttl/first", value="once", ttl=TTL_S)

@@ -57,7 +57,10 @@ class Follower:
     """Takes each request to another member. A path that ends with "/" is a directory."""
 
     def __init__(self, world: World, record: Record, chance: random.Random, path: str):
-        self._world, self._record, self._chance, self._path = world, record, chance, path
+        self._world = world
+        self._record = record
+        self._chance = chance
+        self._path = path
         self._after = 0
         self._seen: str | None = None
 
@@ -70,7 +73,8 @@ class Follower:
     async def run(self) -> None:
         chance = self._chance
         while True:
-            node, floor = chance.choice(self._world.nodes), self._record.last_index
+            node = chance.choice(self._world.nodes)
+            floor = self._record.last_index
             timeout_s = chance.choice((2.0, 8.0, WAIT_S + 5))
             response = await raw(node, "GET", f"{self._path}?after={self._after}", "", timeout_s)
             if response is not None and response.error_code == 300:
@@ -88,10 +92,12 @@ class Follower:
         if seen != (wanted := self._find_body(response.index)):
             fail(f"{self} got {response} from {node}, but the state was {wanted!r}")
         self._world.counts["v2 reads with after"] += 1
-        self._after, self._seen = response.index, seen
+        self._after = response.index
+        self._seen = seen
 
     def _find_body(self, index: int) -> str | None:
-        path, values = self._path, self._record.find_values(index)
+        path = self._path
+        values = self._record.find_values(index)
         if not path.endswith("/"):
             return values.get(path)
         listed = sorted(key for key in values if key.startswith(path))

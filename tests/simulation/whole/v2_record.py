@@ -58,7 +58,8 @@ class Record:
         self._proposed_s = [0.0]  # ascending
 
     def on_event(self, event) -> None:
-        node, prev = event.node, event.prev_node
+        node = event.node
+        prev = event.prev_node
         if not node.key.startswith(b"/1/"):
             return
         value = None if node.value is None else node.value.decode()

@@ -38,7 +38,9 @@ class Mode(StrEnum):
 
 class World:
     def __init__(self, seed: int, mode: Mode, size: int):
-        self.random, self.mode, self.size = random.Random(seed), mode, size
+        self.random = random.Random(seed)
+        self.mode = mode
+        self.size = size
         self.nodes: list[Node] = []  # the cluster's machines
         self.retired: list[Node] = []  # its former machines, which keep their disks
         self.removed: set[Node] = set()  # those of them whose members an operator has removed
@@ -361,5 +363,6 @@ def _was_refused(node: Node) -> bool:
 
 
 def is_connected(one: Node, other: Node) -> bool:
-    there, back = one.machine.ip, other.machine.ip
+    there = one.machine.ip
+    back = other.machine.ip
     return LINKS[there, back].is_sound and LINKS[back, there].is_sound

@@ -52,7 +52,8 @@ class Writers:
     """Starts writes at random times, without waiting for the earlier ones."""
 
     def __init__(self, world: World, seed: int):
-        self._world, self._chance = world, random.Random(f"writers {seed}")
+        self._world = world
+        self._chance = random.Random(f"writers {seed}")
         self._clients = {node: Client(node.client_url) for node in world.nodes}
         self._writes: dict[bytes, asyncio.Task] = {}
         self._starting = world.spawn(self._keep_starting())
@@ -76,7 +77,8 @@ class Writers:
         return violations
 
     async def _keep_starting(self) -> None:
-        chance, nodes = self._chance, self._world.nodes
+        chance = self._chance
+        nodes = self._world.nodes
         while True:
             await asyncio.sleep(chance.uniform(0, 2))
             key = b"%s%d" % (_PREFIX, len(self._writes))

@@ -114,7 +114,8 @@ def test_a_data_directory_of_etcd_is_rejected_and_left_alone(
 ) -> None:
     files = started() if is_ours_too else simulated()
     put(files, f"{DATA}/{path}", b"etcd's")
-    names, count = files.names(DATA), []
+    names = files.names(DATA)
+    count = []
     files.on_operation = lambda name, _: count.append(name)
     with pytest.raises(ConfigError) as caught:
         DataDir.open(files, DATA)

@@ -63,7 +63,8 @@ def test_the_migration_to_format_5_moves_only_its_own_files(tmp_path: Path) -> N
 
 
 def test_a_directory_is_verified_salvaged_and_copied(saved: Saved, tmp_path: Path) -> None:
-    path, copy = shutil.copytree(saved.data_dir, tmp_path / "source"), tmp_path / "data"
+    path = shutil.copytree(saved.data_dir, tmp_path / "source")
+    copy = tmp_path / "data"
     report = etcdpy(tmp_path / "clean", "verify", path)
     added = litter(path)
     assert etcdpy(tmp_path / "littered", "verify", path) == report
@@ -81,7 +82,8 @@ def test_a_directory_is_verified_salvaged_and_copied(saved: Saved, tmp_path: Pat
 
 @pytest.mark.parametrize("command", ["snapshot restore", "import", "restore"])
 def test_a_failed_restore_is_repeated(saved: Saved, tmp_path: Path, command: str) -> None:
-    added, source = litter_empty_layout(tmp_path / "data"), saved.snapshot
+    added = litter_empty_layout(tmp_path / "data")
+    source = saved.snapshot
     if command == "restore":
         source = shutil.copytree(saved.backup, tmp_path / "backup")
         added += litter(source)

@@ -57,7 +57,8 @@ def test_written_bytes_are_read_back_at_their_offsets(files: OsFiles, tmp_path: 
 def test_short_writes_and_reads_are_continued(
     files: OsFiles, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    pwrite, pread = os.pwrite, os.pread
+    pwrite = os.pwrite
+    pread = os.pread
     monkeypatch.setattr(os, "pwrite", lambda fd, data, at: pwrite(fd, bytes(data)[:3], at))
     monkeypatch.setattr(os, "pread", lambda fd, length, at: pread(fd, min(4, length), at))
     handle = files.create(str(tmp_path / "file"))
@@ -142,7 +143,8 @@ def test_disabling_syncs_changes_nothing_else(tmp_path: Path) -> None:
 
 
 def test_random_bytes_have_the_requested_length_and_differ(files: OsFiles) -> None:
-    first, second = files.random_bytes(8), files.random_bytes(8)
+    first = files.random_bytes(8)
+    second = files.random_bytes(8)
     assert len(first) == len(second) == 8
     assert first != second
 
@@ -205,7 +207,8 @@ def test_a_cached_read_never_blocks(
 def test_a_python_without_the_flag_does_not_block_either(tmp_path, monkeypatch) -> None:
     """An empty eventfd stands for a page that is only on disk, which no test can arrange."""
     monkeypatch.delattr(os, "RWF_NOWAIT", raising=False)
-    files, empty = OsFiles(), os.eventfd(0)
+    files = OsFiles()
+    empty = os.eventfd(0)
     handle = files.create(str(tmp_path / "file"))
     files.write(handle, 1 << 32, b"abcde")
     assert files.read_cached(handle, (1 << 32) + 1, 3) == b"bcd"

@@ -44,7 +44,8 @@ def test_each_flush_signals_its_completion_once(flusher: KernelFlusher, handle: 
 
 
 def test_an_invalid_file_is_rejected_at_once(flusher: KernelFlusher, handle: int) -> None:
-    closed, no_file = os.dup(handle), os.eventfd(0)
+    closed = os.dup(handle)
+    no_file = os.eventfd(0)
     os.close(closed)
     for bad, number in ((closed, errno.EBADF), (no_file, errno.EINVAL)):
         with pytest.raises(OSError, match=os.strerror(number)) as caught:

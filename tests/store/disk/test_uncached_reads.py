@@ -21,7 +21,8 @@ def test_any_range_is_read_and_the_handle_stays_ordinary(
 
     if not has_direct_io:
         monkeypatch.setattr(os, "preadv", reject)
-    files, path = OsFiles(), tmp_path / "file"
+    files = OsFiles()
+    path = tmp_path / "file"
     path.write_bytes(DATA)
     with opened(files, str(path)) as handle:
         for offset in (0, 1, 4095, 4096, 19_999, 20_000, 20_001, 50_000):

@@ -59,7 +59,8 @@ def test_unsynced_data_is_limited(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def test_an_append_can_be_repeated_after_a_partial_write() -> None:
     files, directory = new_directory()
-    file, files.free_bytes = directory.new_file(), 20
+    file = directory.new_file()
+    files.free_bytes = 20
     with pytest.raises(OSError, match="No space"):
         append(directory, file, 1)
     files.free_bytes = None
@@ -84,7 +85,8 @@ def test_no_sync_succeeds_after_one_has_failed() -> None:
 def test_an_append_during_a_sync_is_covered_by_the_next_sync() -> None:
     disk = Disk()
     directory = VersionDirectory(disk, PATH)
-    first, second = directory.new_file(), directory.new_file()
+    first = directory.new_file()
+    second = directory.new_file()
     append(directory, first, 1)
 
     def append_meanwhile(operation: str, path: str) -> None:

@@ -145,7 +145,8 @@ class GatedFiles(OsFiles):
 
 def fill(storage: Storage, first: int, last: int) -> None:
     for index in range(first, last + 1):
-        hard_state, entries = HardState(1, 1, index), [entry(index, size=300)]
+        hard_state = HardState(1, 1, index)
+        entries = [entry(index, size=300)]
         storage.write(hard_state, entries)
         storage.mark_persisted(hard_state, entries)
         storage.applied_to(index)
@@ -214,7 +215,8 @@ def test_a_configured_log_directory_stays(tmp_path: Path, name: str) -> None:
 
 @pytest.mark.parametrize("name", ["wal", "snapshots"])
 def test_a_link_stays_in_use(tmp_path: Path, name: str) -> None:
-    path, disk = tmp_path / "data", tmp_path / "disk"
+    path = tmp_path / "data"
+    disk = tmp_path / "disk"
     for directory in (path, disk):
         directory.mkdir()
     (path / name).symlink_to("../disk")

@@ -8,7 +8,8 @@ from etcdpy.store.markers.former_cluster import remember_cluster, remembers_clus
 
 
 def test_only_a_marked_directory_remembers(tmp_path):
-    files, path = OsFiles(), str(tmp_path / "data")
+    files = OsFiles()
+    path = str(tmp_path / "data")
     assert not remembers_cluster(files, path)
     remember_cluster(files, path)
     assert remembers_cluster(files, path)

@@ -15,8 +15,10 @@ def reopen(member: Member) -> int:
     """Check what a restart that keeps the covered log finds, and return its first index."""
     member.stop()
     data_dir, recovered = open_store(member.files, replace(LIMITS, keeps_covered_log=True))
-    storage, entries = recovered.storage, member.state.entries
-    first, index = storage.first_index(), storage.snapshot_meta().index
+    storage = recovered.storage
+    entries = member.state.entries
+    first = storage.first_index()
+    index = storage.snapshot_meta().index
     assert log_of(storage) == list(entries[first - 1 :])
     assert storage.term(first - 1) == (entries[first - 2].term if first > 1 else 0)
     assert entries_in(recovered.rows) == list(entries[:index])

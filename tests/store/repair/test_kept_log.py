@@ -16,7 +16,8 @@ LIMITS = Limits(segment_bytes=400, wals_max=0, snapshots_max=0)
 #: After a snapshot at entry 5 of term 1. The entries up to 8 are committed.
 ENTRIES = [entry(6), entry(7, 2), entry(8, 2), entry(9, 3), entry(10, 3)]
 HARD_STATE = HardState(4, 2, 8)
-SECOND, THIRD = start_of(ENTRIES[1]), start_of(ENTRIES[3])
+SECOND = start_of(ENTRIES[1])
+THIRD = start_of(ENTRIES[3])
 
 
 @pytest.fixture
@@ -44,7 +45,8 @@ def data_dir():
     ids=["start", "committed", "uncommitted", "overwritten", "ahead", "later term"],
 )
 def test_the_vote_and_the_entries_after_the_snapshot_stay(data_dir, index, term, hard_state, kept):
-    log, meta = KeptLog(data_dir), SnapshotMeta(index, term, CONF)
+    log = KeptLog(data_dir)
+    meta = SnapshotMeta(index, term, CONF)
     assert log.index_min == 5
     log.snapshots.begin_received().finish(meta)
     (finding,) = log.join(meta)
@@ -81,7 +83,8 @@ def test_a_log_that_ends_before_a_snapshot_is_not_intact(data_dir):
 
 def test_a_damaged_marker_still_demands_a_rebuild(data_dir):
     assert find_rebuild(data_dir) is None
-    rebuild, path = Rebuild(7, (1, 2), ("http://a:2380",)), f"{DATA}/{REBUILD_NAME}"
+    rebuild = Rebuild(7, (1, 2), ("http://a:2380",))
+    path = f"{DATA}/{REBUILD_NAME}"
     write_rebuild(data_dir, rebuild)
     assert find_rebuild(data_dir) == rebuild
     written = data_dir.files.peek(path)

@@ -126,7 +126,8 @@ def test_a_flip_in_any_other_file_is_repaired() -> None:
 
 @pytest.mark.parametrize("name", [FORMAT_NAME, STORE_NAME])
 def test_every_flip_and_cut_of_a_format_file_is_undone_from_the_other(name: str) -> None:
-    original, path = stop(started(ONE_SEGMENT)), f"{DATA}/{name}"
+    original = stop(started(ONE_SEGMENT))
+    path = f"{DATA}/{name}"
     data = original.files.peek(path)
     number = int.from_bytes(data)
     flipped = [(number ^ 1 << bit).to_bytes(len(data)) for bit in range(8 * len(data))]
@@ -234,7 +235,8 @@ def test_an_interrupted_repair_is_repeated(limits: Limits) -> None:
 def test_a_repair_that_finds_no_room_leaves_nothing_behind() -> None:
     member = with_two_snapshots(ONE_SEGMENT)
     flip_entry(member, 1)
-    before, member.files.free_bytes = member.files.contents(), 200
+    before = member.files.contents()
+    member.files.free_bytes = 200
     with pytest.raises(FatalError, match="no space left on device"):
         member.start()
     assert member.files.contents() == before
@@ -265,7 +267,8 @@ def test_no_history_loses_data_to_a_repair(first_seed: int) -> None:
 
 def _take_step(member: Member, source: random.Random) -> None:
     term, _, commit = member.state.hard_state
-    count, last = source.randrange(1, 4), len(member.state.entries)
+    count = source.randrange(1, 4)
+    last = len(member.state.entries)
     steps = (
         lambda: member.extend(count),
         lambda: member.append([entry(last + 1, term)]),

@@ -95,7 +95,8 @@ def data_of(files: SimulatedFiles, *, is_aside: bool) -> Counter[tuple[str, byte
 def test_an_interruption_leaves_the_whole_store_or_a_marker(
     case: Case, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    disk, layout = simulated(page_bytes=4096), Layout(DATA, case.wal_dir)
+    disk = simulated(page_bytes=4096)
+    layout = Layout(DATA, case.wal_dir)
     if case.mount:
         make_dirs(disk, case.mount)
         mount(monkeypatch, case.mount)
@@ -129,7 +130,8 @@ def test_an_interruption_leaves_the_whole_store_or_a_marker(
 
 
 def test_a_stale_log_does_not_overwrite_the_one_in_the_wal_directory() -> None:
-    files, layout = simulated(), Layout(DATA, "/wal")
+    files = simulated()
+    layout = Layout(DATA, "/wal")
     create(files, layout)
     make_dirs(files, f"{DATA}/member/log")
     for name in files.names("/wal"):
@@ -141,7 +143,8 @@ def test_a_stale_log_does_not_overwrite_the_one_in_the_wal_directory() -> None:
 
 
 def test_each_store_gets_its_own_place_and_foreign_files_stay(tmp_path: Path) -> None:
-    files, layout = UnsyncedFiles(), Layout(str(tmp_path / "data"), "")
+    files = UnsyncedFiles()
+    layout = Layout(str(tmp_path / "data"), "")
     outside = tmp_path / "outside"
     outside.mkdir()
     (outside / "file").touch()
@@ -156,7 +159,8 @@ def test_each_store_gets_its_own_place_and_foreign_files_stay(tmp_path: Path) ->
 
 
 def test_the_ids_of_the_stores_are_known_wherever_a_move_is_interrupted() -> None:
-    disk, layout = simulated(page_bytes=4096), Layout(DATA, "")
+    disk = simulated(page_bytes=4096)
+    layout = Layout(DATA, "")
     assert set_aside.read_store_id(disk, layout) == b""
     create(disk, layout)
     first = set_aside.read_store_id(disk, layout)

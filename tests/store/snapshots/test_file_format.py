@@ -38,7 +38,8 @@ TEMPORARY_PATH = "/snapshot.tmp"
 STORE_ID = b"store"
 META = SnapshotMeta(7, 3, ConfState((1, 2), (3,)))
 LEVEL = 4
-TREE, OTHER = FIRST_MACHINE, 2
+TREE = FIRST_MACHINE
+OTHER = 2
 FIRST_FORMAT = (
     "657463647079534e010000001000000020cb52ab94c40573746f7265070392920102910301000000"
     "02000000070000006a49b3149201c40161910202000000000000000400000072475e9593020107"
@@ -226,7 +227,8 @@ def test_a_lost_or_moved_block_is_detected() -> None:
         sizes = [16 + len(block.data) for block in reader.blocks()]
     foot = (*META, LEVEL, 20, len(sizes), sum(sizes))
     start = len(data) - sum(sizes) - 16 - len(msgpack.packb(foot))
-    first, second = data[start:][: sizes[0]], data[start + sizes[0] :][: sizes[1]]
+    first = data[start:][: sizes[0]]
+    second = data[start + sizes[0] :][: sizes[1]]
     rest = data[start + sizes[0] + sizes[1] :]
     for changed in (first + rest, second + first + rest):
         files.poke(PATH, data[:start] + changed)

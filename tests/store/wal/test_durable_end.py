@@ -56,7 +56,8 @@ def test_every_flip_and_cut_in_the_last_frame_is_damage_even_after_a_power_loss(
     member = recorded_log()
     path = segment_paths(member.files)[-1]
     data = member.files.peek(path)
-    last, end = frame_offsets(data)[-1], recorded_end(member).offset
+    last = frame_offsets(data)[-1]
+    end = recorded_end(member).offset
     assert last < end < len(data)
     for offset in range(last, end):
         files = member.files.crash(0.0)
@@ -98,7 +99,8 @@ def test_a_crash_at_any_operation_leaves_a_record_that_the_log_satisfies() -> No
 
 def test_a_frame_whose_sync_is_running_or_has_failed_is_not_recorded() -> None:
     member = recorded_log()
-    storage, before = member.storage, recorded_end(member)
+    storage = member.storage
+    before = recorded_end(member)
     assert storage.begin_write(None, [entry(storage.last_index() + 1)]) is not None
     assert storage.is_end_recorded
     with pytest.raises(FatalError):
@@ -109,7 +111,8 @@ def test_a_frame_whose_sync_is_running_or_has_failed_is_not_recorded() -> None:
 
 def test_a_frame_that_the_kernel_has_synced_is_recorded() -> None:
     member = recorded_log()
-    storage, before = member.storage, recorded_end(member)
+    storage = member.storage
+    before = recorded_end(member)
     assert storage.begin_write(None, [entry(storage.last_index() + 1)]) is not None
     storage.end_write(None)
     assert not storage.is_end_recorded

@@ -137,7 +137,8 @@ def test_the_base_moves_down_with_a_rewrite_before_it() -> None:
 def test_a_floor_only_leaves_out_what_is_below_it(seed: int, floor: int) -> None:
     """Replaying with a floor gives the same log as replaying without one and then compacting."""
     rng = random.Random(seed)
-    whole, floored = new_replay(), new_replay(floor=floor)
+    whole = new_replay()
+    floored = new_replay(floor=floor)
     hard_state: HardStateTuple = (1, 1, 0)
     for term in range(1, 8):
         first = rng.randint(hard_state[2] + 1, whole.end.index + 1)

@@ -101,7 +101,8 @@ def test_the_view_behaves_like_a_list_with_a_compacted_prefix(steps: list[tuple[
             kept = kept[index - compacted :]
             compacted = index
         elif operation == "restart":
-            compacted, kept = last + number, [(term, last + number, 0, b"")]
+            compacted = last + number
+            kept = [(term, last + number, 0, b"")]
             log = LogView(compacted, term, [])
         else:
             first = last + 1 if operation == "extend" else max(compacted + 1, last - number)
@@ -156,7 +157,8 @@ def test_the_oldest_entries_are_evicted_while_memory_is_over_the_limit() -> None
 @pytest.mark.parametrize("seed", range(5))
 def test_shrinking_leaves_the_same_view_as_compacting(seed: int) -> None:
     draw = random.Random(seed)
-    shrunk, compacted = view(), view()
+    shrunk = view()
+    compacted = view()
     for term in range(1, 100):
         first = shrunk.last_index + 1
         batch = [(term, first + n, 0, bytes(draw.randrange(99))) for n in range(draw.randint(1, 9))]

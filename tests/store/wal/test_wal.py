@@ -315,7 +315,8 @@ def test_an_intact_but_invalid_frame_is_not_taken_for_a_torn_write() -> None:
     fill(wal, 1)
     wal.close()
     found = scan(files, WAL, STORE_ID)
-    path, end = found.segments[0].path, found.tail.link.end
+    path = found.segments[0].path
+    end = found.tail.link.end
     frame, _ = encode_frame(found.segments[0].header.salt, BATCH, end, b"\x01")
     files.poke(path, files.peek(path) + frame)
     assert scan(files, WAL, STORE_ID).tail.torn is None
@@ -325,7 +326,8 @@ def test_a_resumed_log_makes_the_name_of_its_last_segment_durable() -> None:
     """The process may have been killed between naming a new segment and syncing the directory."""
     files, wal = new_log()
     wal.close()
-    found, seen = scan(files, WAL, STORE_ID), []
+    found = scan(files, WAL, STORE_ID)
+    seen = []
     files.on_operation = lambda name, path: seen.append((name, path))
     Wal.resume(files, WAL, found, LogEnd(0, 0, (0, 0, 0)), Limits())
     assert ("fsync_dir", WAL) in seen

@@ -113,7 +113,8 @@ def log_over_zeros() -> tuple[Member, list[State], str, int, int]:
     member, states = small_log(9, AHEAD)
     path = segment_paths(member.files)[-1]
     data = member.files.peek(path)
-    last, end = frame_offsets(data)[-1], len(data.rstrip(b"\0"))
+    last = frame_offsets(data)[-1]
+    end = len(data.rstrip(b"\0"))
     assert len(data) > end + 50
     return member, states, path, last, end
 

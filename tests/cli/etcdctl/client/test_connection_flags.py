@@ -118,7 +118,8 @@ def test_a_v2_watch_skips_a_member_that_hangs():
 @pytest.mark.parametrize("name", ["CA signed again", "extended usage any", "expired"])
 def test_a_server_certificate_is_verified_by_gos_rules(name, tmp_path):
     case = kinds.cases(SERVER_AUTH)[name]
-    pair, trusted = case.write(tmp_path), kinds.write_trusted(tmp_path / "ca.pem", {name: case})
+    pair = case.write(tmp_path)
+    trusted = kinds.write_trusted(tmp_path / "ca.pem", {name: case})
     tls = ServerTls(TlsSettings(str(pair.cert), str(pair.key)), has_http2=True)
     with Scripted(tls=tls, accepts_cleartext=False) as server:
         code, error = ctl(

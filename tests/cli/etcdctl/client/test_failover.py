@@ -67,7 +67,8 @@ def test_commands_skip_a_stopped_member(program, members):
     [pytest.param(QUICK_PINGS, id="quick"), pytest.param(OURS, marks=pytest.mark.soak), ETCDS],
 )
 def test_keepalive_pings_move_a_watch_off_a_member_that_hangs(program, members, request):
-    key, flags = request.node.name, ("--keepalive-time=500ms", "--keepalive-timeout=500ms")
+    key = request.node.name
+    flags = ("--keepalive-time=500ms", "--keepalive-timeout=500ms")
     put(members[2], key, "before")
     with Running(program, urls(members[:2]), *flags, "watch", "--rev=1", key) as watch:
         watch.wait_for("before")
@@ -81,7 +82,8 @@ def test_keepalive_pings_move_a_watch_off_a_member_that_hangs(program, members, 
 
 def test_a_lock_outlives_the_member_that_renewed_it(members):
     """With etcd's etcdctl this depends on which member its balancer has picked."""
-    ctl, ttl_s = Etcdctl(members[2]), 5
+    ctl = Etcdctl(members[2])
+    ttl_s = 5
     with Running(OURS, urls(members), "lock", f"--ttl={ttl_s}", "door") as holder:
         holder.wait_for("\n\n")
         with stopped(members[0]):
@@ -115,7 +117,8 @@ def test_a_watch_without_a_leader_ends_with_code_5(program, members):
 def test_long_commands_log_in_again_after_a_restart(program, kind, tmp_path):
     user = "--user=root:secret"
     with Member(kind, tmp_path, "--bcrypt-cost=4") as member:
-        ctl, url = Etcdctl(member.start()), member.client_url
+        ctl = Etcdctl(member.start())
+        url = member.client_url
         for line in ("user add root:secret", "user grant-role root root", "auth enable"):
             ctl(*line.split())
         put(member, "from/k", "before", user)

@@ -11,7 +11,8 @@ def test_both_decoders_return_the_same_keys() -> None:
     ]
     header = ResponseHeader(cluster_id=2**64 - 1, revision=9)
     data = RangeResponse(header=header, kvs=kvs, more=True, count=5).encode()
-    slow, fast = RangeResponse.read(data), LargeRangeResponse.read(data)
+    slow = RangeResponse.read(data)
+    fast = LargeRangeResponse.read(data)
     assert vars(fast.header) == vars(slow.header)
     assert (fast.more, fast.count) == (slow.more, slow.count)
     names = [name for _, name, _ in KeyValue.fields]

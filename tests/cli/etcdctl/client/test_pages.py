@@ -101,7 +101,8 @@ def test_a_tree_is_the_same_however_large_its_pages_are(monkeypatch: pytest.Monk
     def draw_tree(size: int) -> list[bytes]:
         monkeypatch.setattr("etcdpy.client.core.paging._FIRST_PAGE_KEYS", size)
         monkeypatch.setattr("etcdpy.client.core.paging._PAGE_KEYS_MAX", size)
-        client, request = client_of(Store(sorted(keys))), RangeRequest(b"/", b"0")
+        client = client_of(Store(sorted(keys)))
+        request = RangeRequest(b"/", b"0")
         tree = Tree(client, request, b"/")
         return [line for page in pages(client, request) for line in tree.lines(page)]
 

@@ -46,7 +46,8 @@ def test_a_cluster_grows_and_shrinks_and_the_status_explains_each_step(tmp_path)
         for member in members.members:
             member.options += (f"--audit-log={tmp_path / member.name}.audit",)
         first, second, third = members.start().members
-        url, fourth = first.client_url, members.launch_another()
+        url = first.client_url
+        fourth = members.launch_another()
         assert "What to do" not in wait_for_status(url, "size 3, 3 voting", "ready to take over")
         code, out, _ = cluster(url, "resize", "5")
         assert (code, out.splitlines()[1][:12]) == (0, "Start 1 more")
@@ -80,7 +81,8 @@ def test_a_cluster_grows_and_shrinks_and_the_status_explains_each_step(tmp_path)
 @pytest.mark.soak
 def test_shrinking_removes_the_leader_and_the_only_endpoint_and_promotes_no_standby(tmp_path):
     with HealingCluster(tmp_path, 3, size=3, steady=False) as members:
-        leader, (queried, kept) = members.start().leader(), members.followers()
+        leader = members.start().leader()
+        (queried, kept) = members.followers()
         standby = members.launch_another()
         wait_for_status(queried.client_url, "ready to take over")
         standby.kill()
@@ -98,7 +100,8 @@ def test_shrinking_removes_the_leader_and_the_only_endpoint_and_promotes_no_stan
 @pytest.mark.soak
 def test_a_silent_voter_has_a_countdown_while_a_standby_is_ready(tmp_path):
     with HealingCluster(tmp_path, 3, size=3, steady=False) as members:
-        leader, (silent, _) = members.start().leader(), members.followers()
+        leader = members.start().leader()
+        (silent, _) = members.followers()
         members.launch_another()
         silent.kill()
         out = wait_for_status(leader.client_url, "a standby takes over in", "ready to take over")
@@ -145,7 +148,8 @@ def test_a_survivor_that_restarted_without_a_quorum_gives_its_reason_once(tmp_pa
 
 def test_a_nospace_alarm_names_its_member_and_says_what_to_do():
     with Etcd(name="infra2", quota_backend_bytes=500_000) as etcd:
-        client, url = etcd.client, etcd.client_url
+        client = etcd.client
+        url = etcd.client_url
         with pytest.raises(NoSpaceError):
             [client.put("a", "v" * 90_000) for _ in range(10)]
         (alarm,) = client.maintenance.alarms()

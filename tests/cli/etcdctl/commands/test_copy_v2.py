@@ -99,7 +99,8 @@ def test_ttls_become_shared_leases_that_do_not_end_early(ctl: Etcdctl) -> None:
     short = put(ctl, "/t/d/short", ttl=1000)
     began_s = time.time()
     ctl("copy-v2", "/t/d")
-    ended_s, found = time.time(), stored(ctl, "/t/", "lease")
+    ended_s = time.time()
+    found = stored(ctl, "/t/", "lease")
     assert found["/t/d/plain"] == found["/t/d/long"] != found["/t/d/short"]
     for key, node in (("/t/d/plain", directory), ("/t/d/short", short)):
         end_s = datetime.fromisoformat(node["expiration"]).timestamp()
@@ -156,7 +157,8 @@ def test_an_interrupted_copy_is_repeated_with_the_same_leases(
     ctl: Etcdctl, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     put(ctl, "/i/k", ttl=1000)
-    before, grant = leases(ctl), Leases.grant
+    before = leases(ctl)
+    grant = Leases.grant
 
     def grant_and_fail(self: Leases, end_s: int) -> None:
         grant(self, end_s)
@@ -175,7 +177,8 @@ def test_a_concurrent_write_is_kept_and_a_revoked_lease_is_replaced(
 ) -> None:
     put(ctl, "/w/raced")
     put(ctl, "/w/leased", ttl=1000)
-    grant, calls = Leases.grant, list[int]()
+    grant = Leases.grant
+    calls = list[int]()
 
     def grant_and_interfere(self: Leases, end_s: int) -> None:
         grant(self, end_s)
@@ -227,7 +230,8 @@ def test_tls_and_the_users_of_both_apis(kind: Kind, tmp_path: Path) -> None:
     files = Files.make(tmp_path / "files")
     flags = (*files.server.flags(""), "--enable-v2", "--bcrypt-cost=4")
     with SecureMember(kind, tmp_path, *flags, tls=files.context()) as member:
-        ctl, tls = Etcdctl(member.start()), f"--cacert={files.authority.path}"
+        ctl = Etcdctl(member.start())
+        tls = f"--cacert={files.authority.path}"
         put(ctl, "/s/d/k", ttl=1000)
         reader = {"role": "reader", "permissions": {"kv": {"read": ["/s/d/*"]}}}
         v2(ctl, "PUT", "/auth/roles/reader", json.dumps(reader))
@@ -256,7 +260,8 @@ def test_the_parser_reads_any_split_and_rejects_any_truncation(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     for seed in range(150):
-        rng, expected = random.Random(seed), list[Any]()
+        rng = random.Random(seed)
+        expected = list[Any]()
         monkeypatch.setattr(listing, "_READ_CHARS", rng.randrange(1, 40))
         body = {"action": "get", "node": _random_node(rng, "/r", 4, expected)}
         text = json.dumps(body, indent=rng.choice([None, 1]))

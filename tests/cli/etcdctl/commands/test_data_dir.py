@@ -13,8 +13,10 @@ def test_a_copy_of_a_copy_has_the_members_keys(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """The WAL moves from a separate directory into the data directory, and out again."""
-    log, copied_log = str(tmp_path / "log"), str(tmp_path / "copied-log")
-    first, second = tmp_path / "first", tmp_path / "second"
+    log = str(tmp_path / "log")
+    copied_log = str(tmp_path / "copied-log")
+    first = tmp_path / "first"
+    second = tmp_path / "second"
     with Member(Kind.ETCDPY, tmp_path / "a", "--wal-dir", log) as member:
         member.start()
         member.request("PUT", "/v2/keys/a", {"value": "1"})

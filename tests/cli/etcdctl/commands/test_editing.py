@@ -215,7 +215,8 @@ def test_a_deletion_can_be_previewed_and_backed_up(ctl: Ctl, tmp_path: Path) -> 
 def test_a_large_deletion_needs_confirmation_only_on_a_terminal(ctl: Ctl, member: Member) -> None:
     keys = {f"/q/{number:03}": "" for number in range(101)}
     text = json.dumps({"keys": keys}).encode()
-    args, variables = ("del", "--prefix", "/q/"), {"ETCDCTL_ENDPOINTS": member.client_url}
+    args = ("del", "--prefix", "/q/")
+    variables = {"ETCDCTL_ENDPOINTS": member.client_url}
     ctl("import", "-", stdin=text)
     code, shown = run_on_terminal(args, variables, b"n\n")
     assert (code, "This deletes 101 keys" in shown, "nothing was deleted" in shown) == (

@@ -46,7 +46,10 @@ def count_keys(copy: Path, *flags: str) -> int:
 
 @pytest.mark.parametrize("level", [V3_ALARMS, LATEST])
 def test_a_copy_made_under_load_has_every_earlier_write(level: int, tmp_path: Path) -> None:
-    flag, stop, revisions, copies = f"--max-feature-level={level}", Event(), [1], {}
+    flag = f"--max-feature-level={level}"
+    stop = Event()
+    revisions = [1]
+    copies = {}
 
     def write() -> None:
         while not stop.is_set():

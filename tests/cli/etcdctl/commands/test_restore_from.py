@@ -109,7 +109,8 @@ def test_batches_fit_the_limits_and_an_interrupted_restore_can_be_repeated(
 ) -> None:
     for number in range(14):
         put(ctl, f"/m/{number:02}", "x" * (9000 if number > 9 else 1))
-    before, args = stored(ctl, "/m/"), ("restore", "/m/", "--from", save(ctl, tmp_path))
+    before = stored(ctl, "/m/")
+    args = ("restore", "/m/", "--from", save(ctl, tmp_path))
     ctl("del", "/m/", "--prefix")
     try_batch = restore_v3.try_batch
 
@@ -172,7 +173,8 @@ def test_bad_flags_are_named(
 @pytest.mark.soak
 def test_a_terminal_is_asked_and_a_signal_leaves_no_files(tmp_path: Path) -> None:
     with Member(Kind.ETCDPY, tmp_path / "member") as member:
-        ctl, temporary = Etcdctl(member.start()), tmp_path / "tmp"
+        ctl = Etcdctl(member.start())
+        temporary = tmp_path / "tmp"
         temporary.mkdir()
         put(ctl, "/t/key", "v")
         args = ("restore", "/t/", "--from", save(ctl, tmp_path))
@@ -238,7 +240,8 @@ def test_a_terminal_gets_a_summary_and_a_question_before_newer_keys_are_deleted(
     revision = ctl.json("put", "/q/a/1", "old", "-w", "json")["header"]["revision"]
     for key in ("/q/a/1", "/q/b/1", "/q/b/2"):
         put(ctl, key, "new")
-    questions, args = list[str](), ("restore", "/q/", f"--rev={revision}")
+    questions = list[str]()
+    args = ("restore", "/q/", f"--rev={revision}")
     monkeypatch.setattr(restore_report, "can_confirm", lambda: True)
     monkeypatch.setattr(restore_report, "confirm", questions.append)
     monkeypatch.setattr(restore_report, "LISTED_KEYS_MAX", 2)

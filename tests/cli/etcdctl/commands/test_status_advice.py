@@ -56,7 +56,9 @@ def test_a_malformed_endpoint_cannot_tell_and_hides_no_outage(tmp_path):
 
 def test_a_login_that_keeps_stalling_is_shown_but_not_a_single_one(tmp_path, monkeypatch):
     (tmp_path / "password").write_text("secret")
-    root, stalls, log_in = "--user=root:secret", [], BlockingChannel.log_in
+    root = "--user=root:secret"
+    stalls = []
+    log_in = BlockingChannel.log_in
     monkeypatch.setattr(
         BlockingChannel, "log_in", lambda *given: stalls.pop() if stalls else log_in(*given)
     )
@@ -70,7 +72,8 @@ def test_a_login_that_keeps_stalling_is_shown_but_not_a_single_one(tmp_path, mon
 
 
 def test_the_check_waits_for_slow_members_but_a_frozen_one_is_down(tmp_path, monkeypatch):
-    arguments, skipped = ClusterMember.arguments, len(Kind.ETCDPY.command())
+    arguments = ClusterMember.arguments
+    skipped = len(Kind.ETCDPY.command())
     monkeypatch.setattr(
         ClusterMember, "arguments", lambda m: [*with_prelude(SLOW_SAMPLES), *arguments(m)[skipped:]]
     )
@@ -106,7 +109,9 @@ def test_recovery_is_advised_only_without_a_leader(has_leader):
 
 @pytest.mark.parametrize("left_days", [25, 89])
 def test_a_ca_warns_until_the_member_has_a_certificate_of_the_next(tmp_path, left_days):
-    prod, new, own = tmp_path / "prod", tmp_path / "next", tmp_path / "prod/127.0.0.1"
+    prod = tmp_path / "prod"
+    new = tmp_path / "next"
+    own = tmp_path / "prod/127.0.0.1"
     with time_machine.travel(datetime.now(UTC) - timedelta(days=3650 - left_days)):
         init(prod, "127.0.0.1")
 

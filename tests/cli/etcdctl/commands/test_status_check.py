@@ -65,7 +65,8 @@ def single(tmp_path):
 
 def test_lost_voters_are_a_warning_and_then_critical(tmp_path):
     with HealingCluster(tmp_path, 3, size=3) as cluster:
-        leader, (second, third) = cluster.start().leader(), cluster.followers()
+        leader = cluster.start().leader()
+        (second, third) = cluster.followers()
         members = cluster.members
         expect(members, "OK", never="CRITICAL")
         wipe(third)
@@ -89,7 +90,8 @@ def test_lost_voters_are_a_warning_and_then_critical(tmp_path):
 
 def test_an_upgrade_from_the_previous_release_is_never_critical(tmp_path):
     with Cluster(Kind.ETCDPY, tmp_path, 3) as cluster:
-        members, current = cluster.members, cluster.members[0].sources
+        members = cluster.members
+        current = cluster.members[0].sources
         for member in members:
             member.sources = unpack_release(PREVIOUS)
         for member in [*cluster.start().followers(), cluster.leader()]:
@@ -185,7 +187,8 @@ def test_another_cluster_at_an_address_in_join_is_critical(tmp_path):
 
 def test_different_flags_and_a_wrong_clock_are_named(tmp_path):
     with Cluster(Kind.ETCDPY, tmp_path, 3, clocks=True).start() as cluster:
-        leader, (odd, _) = cluster.leader(), cluster.followers()
+        leader = cluster.leader()
+        (odd, _) = cluster.followers()
         odd.move_clock(-3600)
         text = f"the clock of {odd.name} differs"
         wait_until(
@@ -250,7 +253,8 @@ def test_only_root_learns_of_an_open_guest_role(single):
 
 
 def test_a_backup_that_one_member_or_all_cannot_use(tmp_path):
-    share, own_disk = tmp_path / "share", tmp_path / "own"
+    share = tmp_path / "share"
+    own_disk = tmp_path / "own"
     for folder in (share, own_disk):
         folder.mkdir()
 
@@ -265,7 +269,8 @@ def test_a_backup_that_one_member_or_all_cannot_use(tmp_path):
             for name in ("RETRY_S", "INTERVAL_S"):
                 member.constants[f"etcdpy.server.backup.access.{name}"] = 0.2
             member.constants |= {f"{RULES}.BRIEF_S": 3, f"{RULES}.LASTING_S": 4}
-        leader, (follower, _) = cluster.start().leader(), cluster.followers()
+        leader = cluster.start().leader()
+        (follower, _) = cluster.followers()
         mount(follower, own_disk)
         expect([leader], "WARNING", f"{follower.name} cannot use", "mounted")
         mount(follower, share)
@@ -320,7 +325,8 @@ def test_a_certificate_warns_near_its_end(single, tmp_path):
 
 
 def test_files_that_a_restart_needs_and_disabled_authentication(single, tmp_path):
-    password, root = tmp_path / "password", ["--user=root:secret"]
+    password = tmp_path / "password"
+    root = ["--user=root:secret"]
     password.write_text("secret")
     single.options += (f"--root-password-file={password}",)
     single.launch()

@@ -18,7 +18,8 @@ from tests.harness.process import Kind, Member, wait_until
 
 
 class WrappedMember(Member):
-    wrapper, ctl = (), ETCDCTL
+    wrapper = ()
+    ctl = ETCDCTL
 
     def command(self):
         return [*self.wrapper, *super().command()]
@@ -55,7 +56,8 @@ def expect(member, status, text="", accepted="disk"):
 def test_a_secret_that_is_unreadable_or_empty(single, tmp_path, flag):
     if os.geteuid() == 0:
         single.wrap("setpriv", "--bounding-set=-dac_override,-dac_read_search")
-    path, secret = tmp_path / "secret", "s" * 40
+    path = tmp_path / "secret"
+    secret = "s" * 40
     if flag == "key":
         init(str(tmp_path / "prod"), "127.0.0.1")
         secret = (tmp_path / "prod/127.0.0.1/member-key.pem").read_text()
@@ -199,8 +201,10 @@ def test_localhost_may_mean_ipv6(single):
 def test_an_unreadable_revocation_list_is_reported_and_stays_in_use(single, tmp_path):
     if os.geteuid() == 0:
         single.wrap("setpriv", "--bounding-set=-dac_override,-dac_read_search")
-    ca, url = Authority(tmp_path), f"https://127.0.0.1:{free_port()}"
-    pair, crl = ca.issue("member", "member"), ca.revoke(tmp_path / "crl")
+    ca = Authority(tmp_path)
+    url = f"https://127.0.0.1:{free_port()}"
+    pair = ca.issue("member", "member")
+    crl = ca.revoke(tmp_path / "crl")
     os.utime(crl, (1, 1))
     single.options += (
         f"--listen-client-urls={single.client_url},{url}",

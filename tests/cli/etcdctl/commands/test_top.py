@@ -33,7 +33,8 @@ class Terminal:
     def __init__(self, address, *args, **environment):
         self._master, self._slave = pty.openpty()
         self._resize(24, 100)
-        self.first_mode, self.output = self.mode, b""
+        self.first_mode = self.mode
+        self.output = b""
         self.process = subprocess.Popen(
             [*OURS, f"--endpoints={address}", "top", *args],
             env={**os.environ, "TERM": "xterm", "NO_COLOR": "", **environment},
@@ -132,7 +133,8 @@ def test_an_invalid_report_is_an_error(data):
 
 def test_text_from_the_server_stays_text_in_every_format():
     with serving(make_report(HOSTILE)) as server:
-        text, as_json = top(server.address)[1], top(server.address, "-w", "json")[1]
+        text = top(server.address)[1]
+        as_json = top(server.address, "-w", "json")[1]
     assert (text + as_json).replace("\n", "").isprintable()
     assert json.loads(as_json)["clients"][0]["name"] == HOSTILE
 

@@ -41,7 +41,8 @@ def member(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Member]:
 def logins(member: Member, monkeypatch: pytest.MonkeyPatch) -> Iterator[list[str]]:
     """Store the v2 key, and collect the servers to which a lookup sends a password."""
     assert http(member, "PUT", "/v2/keys/old?value=1", authorization=basic(ROOT)).status < 300
-    found, send = [], v2_lookup.send_request
+    found = []
+    send = v2_lookup.send_request
 
     def record(server, request, limits):
         found.extend([f"http://{server.authority}"] if request.login else [])

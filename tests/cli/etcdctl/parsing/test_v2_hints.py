@@ -75,7 +75,8 @@ def fill(ctl: Etcdctl) -> None:
 
 def v2_state(ctl: Etcdctl) -> dict[str, tuple[str, bool]]:
     """Return each key's value, and whether it expires."""
-    found, nodes = {}, [ctl.member.request("GET", "/v2/keys/?recursive=true").json()["node"]]
+    found = {}
+    nodes = [ctl.member.request("GET", "/v2/keys/?recursive=true").json()["node"]]
     for node in nodes:
         nodes += node.get("nodes", [])
         if not node.get("dir"):

@@ -90,7 +90,8 @@ def snapshot(tmp_path: Path) -> str:
 
 
 def test_import_writes_with_the_given_concurrency(snapshot: str) -> None:
-    together, paths = threading.Barrier(3, timeout=DEADLINE_S), []
+    together = threading.Barrier(3, timeout=DEADLINE_S)
+    paths = []
 
     class Handler(BaseHTTPRequestHandler):
         def do_PUT(self) -> None:

@@ -23,7 +23,8 @@ pytestmark = LEAVES_SOCKETS
 def test_a_directory_is_restored_with_its_hidden_keys_and_ttls(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    backup, key = tmp_path / "backup", tmp_path / "key"
+    backup = tmp_path / "backup"
+    key = tmp_path / "key"
     key.write_text("k" * 32)
     flags = (f"--backup-url={backup}", f"--backup-key-file={key}")
     with Member(Kind.ETCDPY, tmp_path / "member", *flags) as member:
@@ -116,7 +117,8 @@ def test_a_snapshot_file_is_restored_into_another_cluster(kind: Kind, tmp_path: 
         OurCtl(source.start()).run("set", "/a/_b/c", "old", "--ttl=9000")
         OurCtl(source).run("set", "/a/d", "old")
         OurCtl(source).run("set", "/e/f", "old")
-        ctl, file = OurCtl(target.start()), save(Etcdctl(source), tmp_path)
+        ctl = OurCtl(target.start())
+        file = save(Etcdctl(source), tmp_path)
         ctl.run("set", "/a/d", "new")
         ctl.run("set", "/e", "a key")
         for totals in ("2 added, 1 changed, 1 unchanged", "0 to change, 4 unchanged"):

@@ -47,7 +47,8 @@ def load(ctl, text, *flags, code=0):
 
 def tree(ctl, path):
     """Return the value of each node, by relative name, and whether it has a TTL."""
-    found, left = {}, [ctl.json("ls", "--recursive", path)["node"]]
+    found = {}
+    left = [ctl.json("ls", "--recursive", path)["node"]]
     while left:
         node = left.pop()
         left += node["nodes"] or ()
@@ -84,7 +85,8 @@ def test_diff_shows_what_prune_then_does(ctl):
     for name in ("same", "changed", "gone", "leased", "was-key", "was-dir/key", "secrets/a"):
         ctl("set", f"/d/{name}", "old\n")
     ctl("mkdir", "/d/timed", "--ttl=9000")
-    text, before = export(ctl, "export", "/d"), tree(ctl, "/d")
+    text = export(ctl, "export", "/d")
+    before = tree(ctl, "/d")
     ctl("rm", "--recursive", "/d/was-dir")
     for name in ("gone", "was-key"):
         ctl("rm", f"/d/{name}")
@@ -139,7 +141,8 @@ def test_an_import_removes_a_ttl_that_was_set_by_mistake(ctl, flags):
     top = f"/mistake{len(flags)}"
     for name in ("same", "changed", "dir/key"):
         ctl("set", f"{top}/{name}", "old")
-    text, expected = export(ctl, "export", top), tree(ctl, top)
+    text = export(ctl, "export", top)
+    expected = tree(ctl, top)
     for name, value in (("same", "old"), ("changed", "new"), ("dir/lock", "live")):
         ctl("set", f"{top}/{name}", value, "--ttl=9000")
     ctl("updatedir", f"{top}/dir", "--ttl=9000")
@@ -168,7 +171,8 @@ def test_prune_does_not_delete_a_lock_to_make_room(ctl, name):
     for lock in ("lock", "dir/lock"):
         ctl("set", f"/in-the-way/{lock}", "live", "--ttl=9000")
     name += "/" * name.endswith("lock")
-    before, text = tree(ctl, "/in-the-way"), {"prefix": "/in-the-way/", "keys": {name: ""}}
+    before = tree(ctl, "/in-the-way")
+    text = {"prefix": "/in-the-way/", "keys": {name: ""}}
     assert "remove it first" in load(ctl, json.dumps(text), "--prune", code=1)
     assert tree(ctl, "/in-the-way") == before
 
@@ -222,7 +226,8 @@ def test_a_directory_that_expires_meanwhile_does_not_become_permanent(ctl, monke
 
 def test_by_default_each_write_has_the_only_connection(ctl, monkeypatch):
     """A proxy may limit the connections of a client, and closes idle ones when it reloads."""
-    connect, sockets = http1._connect, []
+    connect = http1._connect
+    sockets = []
 
     def connect_alone(*given):
         assert all(one.fileno() == -1 for one in sockets)
@@ -238,7 +243,8 @@ def test_by_default_each_write_has_the_only_connection(ctl, monkeypatch):
 
 
 def test_keys_are_written_concurrently(ctl, monkeypatch):
-    barrier, put = Barrier(4, timeout=DEADLINE_S), tree_changes.put_once
+    barrier = Barrier(4, timeout=DEADLINE_S)
+    put = tree_changes.put_once
 
     def put_together(client, key, value, *rest):
         if value is not None:
@@ -252,7 +258,8 @@ def test_keys_are_written_concurrently(ctl, monkeypatch):
 
 @pytest.mark.parametrize(("idle_s_max", "is_reused"), [(float("inf"), True), (0, False)])
 def test_an_import_reuses_a_connection_unless_it_was_idle(ctl, monkeypatch, idle_s_max, is_reused):
-    connect, calls = http1._connect, []
+    connect = http1._connect
+    calls = []
     monkeypatch.setattr(http1, "_connect", lambda *given: calls.append(1) or connect(*given))
     monkeypatch.setattr(http1, "_IDLE_S_MAX", idle_s_max)
     top = f"/reused-{is_reused}/"

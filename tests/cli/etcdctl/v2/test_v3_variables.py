@@ -39,7 +39,8 @@ def plain(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def secure(files, tmp_path_factory):
-    directory, flags = tmp_path_factory.mktemp("secure"), (*files.server.flags(""), *FAST_HASHES)
+    directory = tmp_path_factory.mktemp("secure")
+    flags = (*files.server.flags(""), *FAST_HASHES)
     with SecureMember(Kind.ETCDPY, directory, *flags, tls=files.context()) as member:
         protect(ENDPOINTS=member.start().client_url, CA_FILE=files.authority.path)
         yield member
@@ -124,7 +125,8 @@ def test_a_password_for_https_is_not_sent_to_an_advertised_http_url(plain, files
 
 
 def test_a_password_for_tls_is_not_sent_to_another_plain_endpoint(plain, secure, files):
-    url, ca = plain.client_url, files.authority.path
+    url = plain.client_url
+    ca = files.authority.path
     for line, variables in (
         (f"--endpoints {url}", {"ENDPOINTS": secure.client_url}),
         (f"--endpoints {url}", {"CACERT": ca}),

@@ -61,7 +61,8 @@ def _dropping(changes: Changes) -> None:
 
 
 def test_an_equal_copy_passes_every_comparison(follower: Follower) -> None:
-    comparison, pages = Comparison(follower, 0), list[int]()
+    comparison = Comparison(follower, 0)
+    pages = list[int]()
     follower.catch_up()
     comparison.compare_all(pages.append)
     comparison.compare_count()

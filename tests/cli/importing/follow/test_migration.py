@@ -393,8 +393,10 @@ def test_enter_on_a_terminal_switches(source: Member, target: Member) -> None:
 def test_a_source_with_a_certificate_of_another_ca_is_rejected(
     target: Member, tmp_path: Path
 ) -> None:
-    files, other = Files.make(tmp_path / "files"), Files.make(tmp_path / "other")
-    flags, trusting = files.server.flags(), f"--cacert={other.authority.path}"
+    files = Files.make(tmp_path / "files")
+    other = Files.make(tmp_path / "other")
+    flags = files.server.flags()
+    trusting = f"--cacert={other.authority.path}"
     with SecureMember(Kind.ETCDPY, tmp_path / "source", *flags, tls=files.context()) as source:
         assert "certificate" in run_import([source.start().client_url], target, trusting, code=1)
 

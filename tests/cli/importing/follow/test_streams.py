@@ -29,7 +29,8 @@ DIGEST = hashlib.sha256(DATA).digest()
 
 @pytest.mark.parametrize("seed", range(5))
 def test_revisions_are_returned_whole_wherever_fragments_end(seed: int) -> None:
-    random, assembler = Random(seed), RevisionAssembler()
+    random = Random(seed)
+    assembler = RevisionAssembler()
     revisions = [
         [
             Event(kv=KeyValue(key=b"%d" % sub, mod_revision=at))
@@ -37,10 +38,12 @@ def test_revisions_are_returned_whole_wherever_fragments_end(seed: int) -> None:
         ]
         for at in range(2, 30)
     ]
-    events, found = [event for changes in revisions for event in changes], []
+    events = [event for changes in revisions for event in changes]
+    found = []
     while events:
         size = random.randint(1, 12)
-        part, events = events[:size], events[size:]
+        part = events[:size]
+        events = events[size:]
         found += assembler.feed(rpc_pb2.WatchResponse(events=part, fragment=bool(events)))
         assert found == revisions[: len(found)]
     assert found == revisions

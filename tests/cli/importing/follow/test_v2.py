@@ -78,7 +78,8 @@ def test_a_binary_value_of_etcd_is_rejected_early(source: Member, target: Member
 @pytest.mark.soak
 def test_v2_auth_of_etcd_is_dropped_only_on_request(source: Member, target: Member) -> None:
     source.request("PUT", "/v2/keys/a", {"value": "1"})
-    expected, urls = v2_listing(source), [source.client_url]
+    expected = v2_listing(source)
+    urls = [source.client_url]
     enable_v2_auth(source)
     assert "import its data directory" in run_import(urls, target, "--follow", code=1)
     assert_does_not_start(target)
@@ -165,7 +166,8 @@ def test_a_well_known_path_that_cannot_be_read_causes_only_a_warning(
 ) -> None:
     source.request("PUT", "/v2/keys/vault", {"value": "a file, so nothing is below it"})
     source.request("PUT", "/v2/keys/_locks/a?value=" + ("1" if obstacle == "permission" else "%FF"))
-    expected, flags = v2_listing(source), []
+    expected = v2_listing(source)
+    flags = []
     if obstacle == "permission":
         readable = {"read": ["/", "/_etcdpy*", "/vault*"], "write": []}
         with source.connect() as connection:

@@ -111,7 +111,8 @@ class Backup:
         return states[0]
 
     def _replay(self, catalog: Catalog, info: CheckpointInfo) -> dict[bytes, tuple[bytes, int]]:
-        checkpoint, files = self.archive.get_checkpoint(info), OsFiles()
+        checkpoint = self.archive.get_checkpoint(info)
+        files = OsFiles()
         with tempfile.TemporaryDirectory() as folder:
             for file in checkpoint.files:
                 chunks = [self.archive.get_chunk(catalog.timeline, one) for one in file.chunks]
@@ -120,7 +121,8 @@ class Backup:
             versions.list_numbers()
             tree = ClusterRestorer()
             keys = StoreRestorer(versions, Snapshots(files, folder, checkpoint.store_id))
-            path, has_keys = f"{folder}/{checkpoint.snapshot.name}", False
+            path = f"{folder}/{checkpoint.snapshot.name}"
+            has_keys = False
             with SnapshotReader(files, path, checkpoint.store_id) as reader:
                 for number, rows in reader.rows():
                     has_keys |= number == keys_machine.NUMBER
@@ -128,7 +130,8 @@ class Backup:
                         (keys if number == keys_machine.NUMBER else tree).feed(row)
             store = keys.finish() if has_keys else Store()
             assert (reader.meta.index, store.revision) == (info.log_index, info.revision)
-            replayer, index = Replayer(store, tree.finish(), reader.level, None), info.log_index
+            replayer = Replayer(store, tree.finish(), reader.level, None)
+            index = info.log_index
             for segment in catalog.ranges()[-1].segments:
                 for entry in self.archive.get_segment(segment).entries:
                     if entry.index == index + 1:

@@ -7,7 +7,8 @@ import pytest
 
 from etcdpy.server.backup.shipping import comparing
 
-SAME, DAMAGED_MS = "has no write that this member lacks", 10**18
+SAME = "has no write that this member lacks"
+DAMAGED_MS = 10**18
 
 
 @pytest.fixture

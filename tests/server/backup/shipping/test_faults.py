@@ -157,7 +157,8 @@ class Hanging:
 
 @pytest.fixture
 def hanging(monkeypatch: pytest.MonkeyPatch) -> Iterator[Hanging]:
-    hanging, put_object = Hanging(), DirectoryTarget.put
+    hanging = Hanging()
+    put_object = DirectoryTarget.put
 
     def blocked_put(target: DirectoryTarget, name: str, data: bytes) -> None:
         if hanging.part in name:

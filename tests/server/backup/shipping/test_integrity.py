@@ -51,7 +51,8 @@ def test_damage_to_any_needed_object_is_counted_and_healed(
                 put(member, kind, 3, 1000)
             wait_shipped(member)
             wait_verified(member)
-            catalog, count = backup.catalog(), metric(member, "damage_total")
+            catalog = backup.catalog()
+            count = metric(member, "damage_total")
             newest = catalog.checkpoints[-1]
             chunk = backup.archive.get_checkpoint(newest).files[-1].chunks[0]
             names = {"log": catalog.segments[-1].name, "checkpoints": newest.name}

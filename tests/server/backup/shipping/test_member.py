@@ -122,7 +122,8 @@ def test_an_embedded_server_ships_encrypted_objects(
     monkeypatch.setattr(session, "SEGMENT_INTERVAL_S", 0.05)
     key_file = tmp_path / "key"
     key_file.write_text(secrets.token_hex(32))
-    backup, secret = Backup(tmp_path / "backup", key_file), secrets.token_bytes(32)
+    backup = Backup(tmp_path / "backup", key_file)
+    secret = secrets.token_bytes(32)
     with Server(backup_url=backup.path, backup_key_file=key_file, backup_retention=0) as server:
         with Client(server.client_url) as client:
             client.put("secret", secret)

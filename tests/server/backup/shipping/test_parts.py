@@ -73,7 +73,8 @@ def put_checkpoint(archive: Archive, index: int, *chunks: str) -> None:
 
 
 def test_marks_are_limited_and_never_predate_an_entry() -> None:
-    marks, count = Marks(), 5 * MARKS_MAX
+    marks = Marks()
+    count = 5 * MARKS_MAX
     for index in range(1, count + 1):
         marks.add(Mark(index, index, 100 * index))
         assert len(marks) <= MARKS_MAX
@@ -109,7 +110,8 @@ def test_a_gap_that_an_earlier_leader_left_is_found(archive: Archive) -> None:
 
 def test_only_objects_before_the_base_checkpoint_expire(archive: Archive) -> None:
     shared, old, base = (put_chunk(archive, *one) for one in ((10, b"s"), (10, b"o"), (20, b"b")))
-    late, orphan = put_chunk(archive, 10, b"l"), put_chunk(archive, 15, b"abandoned")
+    late = put_chunk(archive, 10, b"l")
+    orphan = put_chunk(archive, 15, b"abandoned")
     put_chunk(archive, 40, b"still being uploaded")
     put_checkpoint(archive, 10, shared, old, late)
     put_checkpoint(archive, 20, shared, base)

@@ -10,7 +10,8 @@ from etcdpy.server.engine.reader import BackgroundReader
 from tests.harness.local_member import run, until
 from tests.server.member.with_flags import running
 
-COUNT, VALUE_BYTES = 20, 100_000
+COUNT = 20
+VALUE_BYTES = 100_000
 
 
 async def fill(server):
@@ -37,7 +38,8 @@ def lookups(server):
 def test_the_cache_stays_within_its_flag_and_counts_each_read_once(
     tmp_path, monkeypatch, cache_bytes, cached_count, expected
 ):
-    read, attempts = BackgroundReader.read, count()
+    read = BackgroundReader.read
+    attempts = count()
 
     def read_slowly(*arguments):
         if next(attempts) < 3:

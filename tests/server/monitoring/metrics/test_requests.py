@@ -52,7 +52,8 @@ def test_requests_are_counted_by_client_version_and_type(member):
 def test_the_metrics_of_etcd_3_6_and_3_7(tmp_path):
     flags = ("--feature-gates=PriorityRequest=true", "--experimental-initial-corrupt-check")
     flags += ("--watch-progress-notify-interval=100ms",)
-    put, read = rpc.PutRequest(key=b"a"), rpc.RangeRequest(key=b"a")
+    put = rpc.PutRequest(key=b"a")
+    read = rpc.RangeRequest(key=b"a")
     with Member(Kind.ETCDPY, tmp_path, *flags) as member, Player(member.client_url) as player:
         own_id = member.start().request("GET", "/v2/members").json()["members"][0]["id"]
         watch = player.open("Watch/Watch")
@@ -100,7 +101,8 @@ def test_the_metrics_of_etcd_3_6_and_3_7(tmp_path):
 @pytest.mark.parametrize("buckets", [CALL_BUCKETS, REQUEST_BUCKETS])
 def test_one_observation_gives_the_histograms_of_both_metrics(buckets):
     latencies = Latencies()
-    expected, derived = Histogram.of_durations(buckets), Histogram.of_durations(buckets)
+    expected = Histogram.of_durations(buckets)
+    derived = Histogram.of_durations(buckets)
     for bound in CALL_BUCKETS.bounds() + REQUEST_BUCKETS.bounds():
         for took_ns in (round(bound * 1e9) + step for step in (-1, 0, 1)):
             latencies.observe(took_ns)

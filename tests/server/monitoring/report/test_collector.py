@@ -30,7 +30,9 @@ def in_a_loop(test):
 async def collecting(status=200, body=BODY):
     """Yield a collector and its one peer, which responds while `is_open` is set."""
     peer = SimpleNamespace(member_id=2, is_unknown=False, active_since_s=0.0)
-    peer.is_open, peer.requests, peer.tasks = asyncio.Event(), [], []
+    peer.is_open = asyncio.Event()
+    peer.requests = []
+    peer.tasks = []
     peer.is_open.set()
 
     async def serve(reader, writer):

@@ -37,7 +37,8 @@ def test_the_grpc_proxy_forwards_the_credentials_of_both_apis(tmp_path):
 
 def test_the_backup_is_reported_and_its_url_only_to_root(tmp_path):
     with Etcd(users=USERS, backup_url=str(tmp_path / "backup")) as etcd:
-        url, revision = etcd.client.endpoints[0], etcd.client.put("/app/a", "1").revision
+        url = etcd.client.endpoints[0]
+        revision = etcd.client.put("/app/a", "1").revision
         report = wait_for(url, lambda report: report["backup"]["revision"] == revision, user=ROOT)
         assert report["backup"]["url"].endswith("/backup")
         assert (report["backup"]["error"], fetch(url, user=ANN)["backup"]["url"]) == ("", "")

@@ -72,7 +72,8 @@ def test_rows_are_sorted_before_they_are_truncated(sort):
 
 
 def test_history_ends_at_the_last_second_that_all_members_have_reported():
-    own, trailing = sample(seconds=range(95, 101)), sample(seconds=range(95, 100))
+    own = sample(seconds=range(95, 101))
+    trailing = sample(seconds=range(95, 100))
     skewed = [sample(seconds=range(start, start + 5)) for start in (10, 500)]
     history = merge(own, trailing, *skewed, history_count=2)["history"]
     assert [(n["time_ms"], n["writes_per_s"]) for n in history] == [(98_000, 8), (99_000, 8)]
@@ -164,7 +165,9 @@ def test_the_sample_of_a_release_without_self_healing_is_accepted():
 
 
 def test_a_damaged_sample_is_rejected_or_yields_a_valid_report():
-    rng, data, accepted_count = random.Random(35), encode_sample(FULL), 0
+    rng = random.Random(35)
+    data = encode_sample(FULL)
+    accepted_count = 0
     values = [None, True, -1, 0, 2**64 - 1, 0.0, 1e308, float("nan"), "x", b"x" * 300, [], [[]], {}]
     for _ in range(3000):
         if rng.random() < 0.5:

@@ -41,7 +41,8 @@ def test_only_an_operator_sees_the_hidden_directories_of_an_open_v2_api():
 
 def test_with_v3_authentication_and_then_with_both():
     with Etcd(users=USERS, permissions={"ann": {"/ann/": "readwrite"}}) as etcd:
-        url, ann = etcd.client.endpoints[0], etcd.connect(user="ann")
+        url = etcd.client.endpoints[0]
+        ann = etcd.connect(user="ann")
         assert call(url).status == (Code.UNAUTHENTICATED, "etcdserver: user name is empty")
         assert call(url, v2_user=V2_ROOT).status.code == Code.UNAUTHENTICATED
         assert call(url, token=b"x.1").status.text == "etcdserver: invalid auth token"
@@ -53,7 +54,8 @@ def test_with_v3_authentication_and_then_with_both():
             etcd.client.get("/secret/a")
             ann.get("/ann/a")
 
-        own, v2_rows = {"v3 ann", "v3 /ann/"}, {"v2 root", "v2 /shut/"}
+        own = {"v3 ann", "v3 /ann/"}
+        v2_rows = {"v2 root", "v2 /shut/"}
         v3_rows = own | {"v3 root", "v3 /secret/"}
         report = check_rows(url, requests, v3_rows | v2_rows, user=ROOT, v2_user=V2_ROOT)
         assert (report["is_complete"], report["v2_user"]) == (True, "root")

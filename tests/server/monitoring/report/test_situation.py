@@ -12,7 +12,8 @@ from etcdpy.server.monitoring.report.situation import HIDDEN_REASON, Part, descr
 from etcdpy.tree.stored_membership import Member
 from tests.server.monitoring.report.samples import merge, sample
 
-LEADER, FOLLOWER = sample(role="leader"), sample()
+LEADER = sample(role="leader")
+FOLLOWER = sample()
 SUSPENDED = FOLLOWER._replace(readiness=Readiness("its log conflicts", True))
 
 

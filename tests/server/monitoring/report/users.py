@@ -7,7 +7,9 @@ from contextlib import closing
 from etcdpy.pb.snapshot_v2 import v2_metadata
 
 USERS = {"root": "r3", "ann": "a3"}
-ROOT, ANN, V2_ROOT = (b"root", b"r3"), (b"ann", b"a3"), (b"root", b"r2")
+ROOT = (b"root", b"r3")
+ANN = (b"ann", b"a3")
+V2_ROOT = (b"root", b"r2")
 
 
 def v2(url, method, path, body=None, user=()):

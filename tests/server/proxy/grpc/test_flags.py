@@ -35,8 +35,11 @@ from tests.harness.secure import Files
 
 pytestmark = LEAVES_SOCKETS
 
-SUITE, OPENSSL_SUITE = "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256", "ECDHE-ECDSA-AES128-GCM-SHA256"
-SETTINGS, PING, MAX_CONCURRENT_STREAMS = 4, 6, 3
+SUITE = "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256"
+OPENSSL_SUITE = "ECDHE-ECDSA-AES128-GCM-SHA256"
+SETTINGS = 4
+PING = 6
+MAX_CONCURRENT_STREAMS = 3
 
 
 def declared_settings(arguments: str) -> Settings:
@@ -123,7 +126,8 @@ def test_streams_and_locks_work_while_they_are_logged(proxy: GrpcProxy, member: 
 
 
 def test_the_proxy_registers_in_its_namespace(proxy: GrpcProxy, member: Member) -> None:
-    ctl, key = Etcdctl(member), f"ns/all/{proxy.address}"
+    ctl = Etcdctl(member)
+    key = f"ns/all/{proxy.address}"
     wait_until(lambda: bool(ctl("get", key)), DEADLINE_S, "the registration")
     lease = ctl.json("get", key, "-w", "json")["kvs"][0]["lease"]
     assert "granted with TTL(77s)" in ctl("lease", "timetolive", f"{lease:x}")

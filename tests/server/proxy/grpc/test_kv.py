@@ -174,7 +174,9 @@ def test_lists_wait_neither_for_each_other_nor_cached_ones_for_a_member_that_han
 @pytest.mark.parametrize("is_cached", [False, True])
 def test_a_list_holds_its_actual_size_until_it_is_sent(monkeypatch, is_cached) -> None:
     async def test() -> None:
-        memory, held, reply = ResponseMemory(asyncio.get_running_loop()), [], Call.reply
+        memory = ResponseMemory(asyncio.get_running_loop())
+        held = []
+        reply = Call.reply
         monkeypatch.setattr(kv, "ResponseMemory", lambda _: memory)
         proxied = Proxied()
         for number in range(100):
@@ -198,7 +200,9 @@ def test_many_reads_in_flight_get_a_window_for_the_usual_response(monkeypatch) -
     """Otherwise each would need a second round trip to the member."""
 
     async def test() -> None:
-        proxied, windows, widen = Proxied(), [], ClientConnection.widen
+        proxied = Proxied()
+        windows = []
+        widen = ClientConnection.widen
         for number in range(100):
             await proxied.put(b"a%d" % number, bytes(500))
         await proxied.get(b"a", b"z")

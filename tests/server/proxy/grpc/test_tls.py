@@ -16,7 +16,8 @@ pytestmark = LEAVES_SOCKETS
 def test_certificates_are_presented_and_required(tmp_path: Path) -> None:
     files = Files.make(tmp_path / "files")
     authority = str(files.authority.path)
-    named, nameless = files.client, files.authority.issue("nameless")
+    named = files.client
+    nameless = files.authority.issue("nameless")
     clients = ("--cacert", authority, "--cert", str(named.cert), "--key", str(named.key))
     with SecureMember(Kind.ETCDPY, tmp_path / "m", *files.flags(), tls=files.context()) as member:
         dialing = ("--cacert", authority, "--cert", str(nameless.cert), "--key", str(nameless.key))
@@ -43,7 +44,8 @@ def test_a_certificate_that_names_a_user_is_not_presented_to_members(tmp_path: P
 
 
 def test_a_member_with_a_certificate_of_another_ca_is_rejected(tmp_path: Path) -> None:
-    files, other = Files.make(tmp_path / "files"), Files.make(tmp_path / "other")
+    files = Files.make(tmp_path / "files")
+    other = Files.make(tmp_path / "other")
     flags = files.server.flags()
     with SecureMember(Kind.ETCDPY, tmp_path / "m", *flags, tls=files.context()) as member:
         dialing = f"--cacert={other.authority.path}"

@@ -46,7 +46,8 @@ def test_a_hundred_watches_of_one_range_share_one_watch_on_the_member() -> None:
 def test_a_new_watch_receives_no_write_that_was_acknowledged_before_it() -> None:
     async def test() -> None:
         proxied = Proxied()
-        first, second = Watching(proxied.client), Watching(proxied.client)
+        first = Watching(proxied.client)
+        second = Watching(proxied.client)
         await first.begin(b"a")
         revision = await proxied.put(b"a", b"1")
         assert (await second.begin(b"a")).header.revision == revision
@@ -87,7 +88,8 @@ def test_filters_and_prev_kv_are_per_client() -> None:
 def test_a_watch_from_an_old_revision_catches_up_and_then_shares() -> None:
     async def test() -> None:
         proxied = Proxied()
-        present, past = Watching(proxied.client), Watching(proxied.client)
+        present = Watching(proxied.client)
+        past = Watching(proxied.client)
         await present.begin(b"a", b"b")
         for number in range(5):
             await proxied.put(b"a%d" % number)
@@ -141,7 +143,8 @@ def test_progress_is_sent_on_request_and_when_the_member_reports_it() -> None:
     async def test() -> None:
         proxied = Proxied()
         proxied.member.backend.times = TimeSettings(progress_s=0.05)
-        requesting, waiting = Watching(proxied.client), Watching(proxied.client)
+        requesting = Watching(proxied.client)
+        waiting = Watching(proxied.client)
         await requesting.begin(b"a")
         await requesting.begin(b"c")
         await waiting.begin(b"a", progress_notify=True)
@@ -204,7 +207,8 @@ def test_progress_is_sent_once_even_if_a_watch_ends_meanwhile() -> None:
 def test_progress_is_not_older_than_an_event_that_was_sent(watch_count: int) -> None:
     async def test() -> None:
         proxied = Proxied()
-        watching, keys = Watching(proxied.client), [b"%d" % n for n in range(watch_count)]
+        watching = Watching(proxied.client)
+        keys = [b"%d" % n for n in range(watch_count)]
         for key in keys:
             await watching.begin(key)
         await until(lambda: proxied.shared.watches.opened_count >= watch_count)
@@ -213,7 +217,9 @@ def test_progress_is_not_older_than_an_event_that_was_sent(watch_count: int) -> 
             while True:
                 await proxied.put_directly(key)
 
-        writers, sent, reported = [asyncio.create_task(write(key)) for key in keys * 2], 0, 0
+        writers = [asyncio.create_task(write(key)) for key in keys * 2]
+        sent = 0
+        reported = 0
         for _ in range(50):
             watching.send(progress_request=PROGRESS)
             while (received := await watching.receive()).events:
@@ -250,7 +256,8 @@ def test_ids_cancellation_and_rejections_match_a_members() -> None:
 def test_a_slow_client_leaves_the_shared_watch_and_catches_up_later() -> None:
     async def test() -> None:
         proxied = Proxied()
-        slow, quick = Watching(MemoryClient(proxied.port)), Watching(proxied.client)
+        slow = Watching(MemoryClient(proxied.port))
+        quick = Watching(proxied.client)
         await slow.begin(b"a")
         await quick.begin(b"a")
         proxied.member.backend.limits = RequestLimits(write_bytes=1 << 20)
@@ -410,7 +417,8 @@ def test_progress_does_not_overtake_an_event_that_is_being_delivered(
 
     async def test() -> None:
         proxied = Proxied()
-        crowd, last = Watching(proxied.client), Watching(proxied.client)
+        crowd = Watching(proxied.client)
+        last = Watching(proxied.client)
         for _ in range(100):
             await crowd.begin(b"a")
         await last.begin(b"a")
@@ -433,7 +441,8 @@ def test_a_watch_from_a_negative_revision_does_not_affect_other_watches() -> Non
     async def test() -> None:
         proxied = Proxied()
         revision = await proxied.put(b"a", b"1")
-        unusual, past = Watching(proxied.client), Watching(proxied.client)
+        unusual = Watching(proxied.client)
+        past = Watching(proxied.client)
         assert (await unusual.begin(b"a", start_revision=-1)).canceled
         await past.begin(b"a", start_revision=revision)
         await proxied.put(b"a", b"2")
@@ -492,7 +501,8 @@ def test_a_lagging_member_is_not_mistaken_for_a_restored_cluster(
 ) -> None:
     async def test() -> None:
         proxied = Proxied()
-        revision, ask = await proxied.put(b"a"), proxied.member.call
+        revision = await proxied.put(b"a")
+        ask = proxied.member.call
 
         async def ask_behind(path: str, message: bytes, **_: object) -> CallResult:
             if rpc_pb2.RangeRequest.FromString(message).serializable:
@@ -509,7 +519,8 @@ def test_a_lagging_member_is_not_mistaken_for_a_restored_cluster(
 def test_the_watches_of_a_stream_are_closed_in_slices() -> None:
     async def test() -> None:
         proxied = Proxied()
-        watching, watches = Watching(proxied.client), proxied.shared.watches
+        watching = Watching(proxied.client)
+        watches = proxied.shared.watches
         for _ in range(600):
             watching.send(create_request={"key": b"a"})
         for _ in range(600):

@@ -19,7 +19,9 @@ def picks(one: Endpoints, count: int) -> list[str]:
     return [endpoint.record.target for endpoint in found if endpoint is not None]
 
 
-A, B, C = Record("a", 1), Record("b", 2), Record("c", 3)
+A = Record("a", 1)
+B = Record("b", 2)
+C = Record("c", 3)
 
 
 def test_endpoints_without_weights_are_used_round_robin() -> None:

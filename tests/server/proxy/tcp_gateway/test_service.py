@@ -101,7 +101,8 @@ def echoing(name: bytes) -> Serve:
 def test_members_are_used_round_robin_and_receive_all_data() -> None:
     async def test() -> None:
         big = b"-" + random.Random(1).randbytes(3_000_000)
-        one, other = member(echoing(b"a")), member(echoing(b"b"))
+        one = member(echoing(b"a"))
+        other = member(echoing(b"b"))
         async with one as a, other as b, gateway_to(a, b) as gateway:
             responses = [await gateway.talk(big) for _ in range(4)]
         assert responses == [name + big for name in (b"a", b"b", b"a", b"b")]
@@ -250,7 +251,8 @@ def connect(side: Any) -> RecordingTransport:
 
 
 def test_backpressure_on_one_side_pauses_reading_on_the_other(pair: tunnel.Tunnel) -> None:
-    client, upstream = connect(pair.client), connect(pair.member)
+    client = connect(pair.client)
+    upstream = connect(pair.member)
     assert client.calls[0] == upstream.calls[0] == f"limit {tunnel.BUFFER_BYTES_MAX}"
     pair.client.pause_writing()
     assert upstream.calls[-1] == "pause_reading"

@@ -121,13 +121,16 @@ def test_only_a_plain_wait_outlasts_a_hang_unless_that_is_long(monkeypatch, is_l
 
 @pytest.mark.parametrize("timer_s", [0.0, failover.UNRESUMABLE_WAIT_S_MAX])
 def test_a_probe_that_connects_just_as_a_timer_fires_keeps_its_member_last(monkeypatch, timer_s):
-    urls, connections = ["http://a:1", "http://b:1"], []
+    urls = ["http://a:1", "http://b:1"]
+    connections = []
 
     async def dial(make_protocol, *_, **__):
         """Return later than `connection_made`, as an event loop does, with the timer in between."""
         await asyncio.sleep(failover.RESPONSE_TIMEOUT_S + timer_s - 0.1)
-        connection, transport = make_protocol(), Mock()
-        transport.is_closing.return_value, transport.get_extra_info.return_value = False, None
+        connection = make_protocol()
+        transport = Mock()
+        transport.is_closing.return_value = False
+        transport.get_extra_info.return_value = None
         transport.abort = lambda: connection.connection_lost(None)
         connection.connection_made(transport)
         connections.append(connection)

@@ -167,7 +167,8 @@ def test_a_truncated_response_aborts_the_client_connection_too() -> None:
 
 
 def test_a_client_disconnect_cancels_the_forwarded_request() -> None:
-    forwarded, gone = threading.Event(), threading.Event()
+    forwarded = threading.Event()
+    gone = threading.Event()
 
     def wait_for_the_end(connection: socket.socket) -> None:
         read_head(connection)

@@ -17,7 +17,9 @@ CHUNKED = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nhel\r\n2\r
 def read(*pieces: bytes, is_for_head: bool = False) -> tuple[ResponseHead, bytes, bool]:
     """Return the head, the body, and whether the response is complete."""
     reader = ResponseParser(is_for_head=is_for_head)
-    head, body, is_last = None, b"", False
+    head = None
+    body = b""
+    is_last = False
     for piece in pieces:
         reader.feed(piece)
         while (event := reader.next_event()) is not None:
@@ -65,7 +67,8 @@ def test_an_informational_response_is_skipped() -> None:
 def test_a_body_without_a_length_ends_with_the_connection() -> None:
     reader = ResponseParser(is_for_head=False)
     reader.feed(b"HTTP/1.0 200 OK\r\n\r\nhello")
-    head, part = reader.next_event(), reader.next_event()
+    head = reader.next_event()
+    part = reader.next_event()
     assert isinstance(head, ResponseHead)
     assert not head.is_keep_alive
     assert part == BodyPart(b"hello", is_last=False)

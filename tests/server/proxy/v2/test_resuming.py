@@ -65,7 +65,8 @@ def test_a_stream_whose_client_pauses_has_no_gap_and_does_not_fall_silent(is_sha
         first = int(begun(wire).headers["X-Etcd-Index"]) + 1
         for _ in range(400):
             put_key(server.port, b"value=" + b"v" * 30_000)
-        indexes, rest = [], b""
+        indexes = []
+        rest = b""
         try:
             while len(indexes) < 400 and (chunk := wire.read_chunk()):
                 *lines, rest = (rest + chunk).split(b"\n")

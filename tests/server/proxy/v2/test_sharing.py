@@ -84,7 +84,8 @@ def test_a_history_is_limited_by_count_and_by_bytes() -> None:
 
 def test_a_paused_client_catches_up_or_is_aborted_if_its_events_are_gone() -> None:
     watch = fed(0)
-    slow, late = Client(1), Client(1)
+    slow = Client(1)
+    late = Client(1)
     for client in (slow, late):
         watch.join(client)
         client.is_paused = True
@@ -103,8 +104,10 @@ def test_a_paused_client_catches_up_or_is_aborted_if_its_events_are_gone() -> No
 
 
 def test_an_older_history_continues_in_the_newer_one() -> None:
-    older, newer = fed(0, 3, 5), fed(9, 11)
-    stream, once = Client(4), Client(7, is_stream=False)
+    older = fed(0, 3, 5)
+    newer = fed(9, 11)
+    stream = Client(4)
+    once = Client(7, is_stream=False)
     older.join(stream)
     older.join(once)
     older.add(8, body(8))
@@ -120,8 +123,10 @@ def test_an_older_history_continues_in_the_newer_one() -> None:
 
 
 def test_a_client_that_falls_out_of_an_older_history_is_aborted_and_others_continue() -> None:
-    older, newer = fed(0), fed(9, 11)
-    slow, other = Client(1), Client(1)
+    older = fed(0)
+    newer = fed(9, 11)
+    slow = Client(1)
+    other = Client(1)
     slow.is_paused = True
     older.join(slow)
     older.join(other)
@@ -132,7 +137,8 @@ def test_a_client_that_falls_out_of_an_older_history_is_aborted_and_others_conti
 
 
 def test_an_overlapping_older_history_adds_only_the_missing_events() -> None:
-    older, newer = fed(0, 3, 5, 11), fed(4, 5, 11)
+    older = fed(0, 3, 5, 11)
+    newer = fed(4, 5, 11)
     client = Client(4)
     older.join(client)
     newer.absorb(older)

@@ -81,7 +81,8 @@ def receive(client: socket.socket) -> bytes:
 def test_a_connection_that_waited_for_a_slow_client_serves_the_next_one() -> None:
     first, last = response_with(b"x" * READ_BYTES), b"y" * (FULL_BYTES + READ_BYTES // 8)
     first = first.replace(b"%d" % READ_BYTES, b"%d" % (READ_BYTES + len(last)))
-    is_full, is_whole = threading.Event(), threading.Event()
+    is_full = threading.Event()
+    is_whole = threading.Event()
 
     def script(connection: socket.socket) -> None:
         read_head(connection)

@@ -88,7 +88,8 @@ class Source:
         self._dir = DataDir.open(simulated(page_bytes=1 << 16), DATA)
         self._dir.plan_creation(is_alone=True)
         self._storage = Storage.create(self._dir, b"member")
-        self.store, self.tree = Store(engine=new_engine(self._dir.versions)), Tree()
+        self.store = Store(engine=new_engine(self._dir.versions))
+        self.tree = Tree()
         self._replayer = Replayer(self.store, self.tree, level, None)
         self.contents = [contents_of(self.store, self.tree)]
         self.revisions = [self.store.revision]
@@ -118,7 +119,8 @@ class Source:
         generator = self._chance
         for _ in range(count):
             if self._replayer.level.current == LEVEL_V2 or generator.with_probability(0.2):
-                path, value = b"/1/%d" % generator.random.randrange(4), b"%d" % len(self.entries)
+                path = b"/1/%d" % generator.random.randrange(4)
+                value = b"%d" % len(self.entries)
                 change = tree_command.Command(tree_command.CommandKind.SET, 0, path, value)
                 self.apply(tree_machine.NUMBER, tree_command.encode(change))
             else:
@@ -138,7 +140,9 @@ class Source:
 
     def checkpoint(self, change: Callable[[Checkpoint], Checkpoint] = lambda same: same) -> Path:
         """Store a checkpoint of the current state."""
-        level, index, engine = self._replayer.level.current, len(self.entries), self.store.engine
+        level = self._replayer.level.current
+        index = len(self.entries)
+        engine = self.store.engine
         keys = keys_machine.KVStateMachine()
         keys.replace(self.store)
         machines = [tree_machine.TreeMachine(self.tree, lambda: None), keys]
@@ -149,7 +153,8 @@ class Source:
         self._storage.mark_persisted(*logged)
         meta = SnapshotMeta(index, self.term, ConfState((1,)))
         write_snapshot_now(self._storage, machines[: 1 if level == LEVEL_V2 else 2], meta, level)
-        folder, versions = self._dir.versions.path, []
+        folder = self._dir.versions.path
+        versions = []
         if level >= V3_ENGINE and engine.files:
             names = self._dir.files.list_names(folder)
             versions = [self._put_file(f"{folder}/{name}") for name in names]

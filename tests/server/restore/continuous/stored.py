@@ -51,7 +51,8 @@ def enable_authentication(url: str) -> None:
 
 def write_backup(directory: Path) -> None:
     """Run a member once without a backup, so that the checkpoint has data, and twice with one."""
-    key, url = directory / "backup.key", directory / "backup"
+    key = directory / "backup.key"
+    url = directory / "backup"
     key.write_text("a key for tests, which protects nothing\n")
     settings = {"data_dir": directory / "member", "bcrypt_cost": 4}
     with Server(**settings) as server:

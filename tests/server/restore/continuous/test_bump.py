@@ -28,7 +28,9 @@ from tests.sizes.round_trips import contents, finished
 
 @pytest.mark.parametrize("seed", range(40))
 def test_it_agrees_with_the_bump_of_a_snapshot_restore(seed: int, tmp_path: Path) -> None:
-    ours, theirs, disk = history(seed), Session(), MemoryDisk(Random(seed), miss_probability=0)
+    ours = history(seed)
+    theirs = Session()
+    disk = MemoryDisk(Random(seed), miss_probability=0)
     finished(ours.keys.end_sweep())
     theirs.keys = through_a_file(ours, tmp_path / "file", 1000)
     disk.restart(ours.keys)
@@ -59,7 +61,8 @@ def test_it_agrees_with_the_bump_of_a_snapshot_restore(seed: int, tmp_path: Path
 
 
 def test_v2_watchers_of_any_other_version_get_the_index_cleared_error() -> None:
-    tree, revision = Tree(), far_above(7)
+    tree = Tree()
+    revision = far_above(7)
     apply(tree, Command(CommandKind.SET, 0, b"/1/a", b"x"))
     begin_new_history(Store(), tree, revision)
     assert tree.index == revision == 2 * 10**9
@@ -72,7 +75,8 @@ def test_v2_watchers_of_any_other_version_get_the_index_cleared_error() -> None:
 def test_alarms_and_signed_tokens_do_not_survive() -> None:
     store = Store()
     store.alarms.active.add((1, 5))
-    store.users.is_enabled, store.users.revision = True, 5
+    store.users.is_enabled = True
+    store.users.revision = 5
     begin_new_history(store, Tree(), far_above(1))
     assert store.alarms.find() == []
     for issued_at in (5, 9):

@@ -26,13 +26,15 @@ from tests.server.restore.continuous import backups
 
 @pytest.mark.parametrize("count", [LISTED_DELETIONS_MAX, LISTED_DELETIONS_MAX + 1])
 def test_a_large_deletion_is_one_change_from_its_first_key_to_its_last(tmp_path, count):
-    cluster, keys = backups.Source(tmp_path), [b"b/%02d" % number for number in range(count)]
+    cluster = backups.Source(tmp_path)
+    keys = [b"b/%02d" % number for number in range(count)]
     for key in (b"a", *keys, b"c"):
         cluster.put(key, b"")
     cluster.checkpoint()
     cluster.apply_v3(command.DELETE_RANGE, rpc.DeleteRangeRequest(key=b"a", range_end=b"d"))
     cluster.ship()
-    scope, entries = Scope(KeyInterval(b"b/", b"b0"), has_v2=False), []
+    scope = Scope(KeyInterval(b"b/", b"b0"), has_v2=False)
+    entries = []
     with (
         temporary_versions() as versions,
         fetching_once(open_archive(str(tmp_path), "")) as archive,

@@ -11,23 +11,28 @@ from etcdpy.server.restore.continuous.deletions import (
 )
 from etcdpy.server.restore.continuous.versions import Touch, Version
 
-SPACE, OTHER_SPACE = NAMESPACES.decode() + "a", NAMESPACES.decode() + "b"
+SPACE = NAMESPACES.decode() + "a"
+OTHER_SPACE = NAMESPACES.decode() + "b"
 
 
 def feed(*steps):
     """Return a grouper and its reports. A step is `VERB KEY... [by USER]`, or a pause in ms."""
-    reports, entries, time_ms = [], [], 0
+    reports = []
+    entries = []
+    time_ms = 0
     grouper = DeletionGrouper(lambda *report: reports.append(report))
     for step in steps:
         if isinstance(step, int):
             time_ms += step
             continue
         words, _, user = step.partition(" by ")
-        verb, keys = words.split()[0], words.encode().split()[1:]
+        verb = words.split()[0]
+        keys = words.encode().split()[1:]
         action = {"create": "put", "mark": "put", "range": "delete"}.get(verb, verb)
         effects = [keys if is_so else [] for is_so in (action != "put", verb == "mark")]
         run = ("v3", b"", user.encode()) if verb in ("delete", "mark") else None
-        changes, number = [Change("v3", action, key) for key in keys], len(entries) + 1
+        changes = [Change("v3", action, key) for key in keys]
+        number = len(entries) + 1
         touches = [Touch(key, None, Version(0, 0)) for key in keys if verb == "create"]
         entries.append(Changes(time_ms, number, number, changes, *effects, run, touches))
         grouper.add(entries[-1])
@@ -85,6 +90,7 @@ def test_a_long_run_is_summarized_by_its_deleted_keys(count):
         "mark a", "delete z c", "delete b y", f"delete {many}", f"range {many} {many}"
     )
     grouper.finish()
-    run, single = reports[0][1], reports[-1][1]
+    run = reports[0][1]
+    single = reports[-1][1]
     assert (run.key_count, run.lowest, run.highest) == (count, b"b", b"z")
     assert (run.is_one_row, single.is_one_row) == (count > LISTED_DELETIONS_MAX, False)

@@ -11,7 +11,9 @@ from etcdpy.server.restore.continuous.downloads import AHEAD_BYTES, AHEAD_COUNT,
     ("size_bytes", "ahead_count"), [(1, AHEAD_COUNT), (AHEAD_BYTES // 2, 2), (AHEAD_BYTES + 1, 1)]
 )
 def test_the_window_is_limited_by_count_and_size(size_bytes: int, ahead_count: int) -> None:
-    begun, results, windows = [], [], []
+    begun = []
+    results = []
+    windows = []
 
     def items() -> Iterator[int]:
         for number in range(20):

@@ -66,13 +66,15 @@ def expected_at(cluster, index, prefix):
     + [pytest.param(seed, LATEST, marks=pytest.mark.soak) for seed in range(3, 100)],
 )
 def test_a_range_is_exact_at_each_kind_of_point(tmp_path, seed, level):
-    cluster, random = backups.Source(tmp_path, level=level), Random(seed)
+    cluster = backups.Source(tmp_path, level=level)
+    random = Random(seed)
     write_randomly(cluster, random, 80)
     cluster.checkpoint()
     for _ in range(4):
         write_randomly(cluster, random, 15)
         cluster.ship()
-    url, revisions = str(tmp_path), cluster.revisions
+    url = str(tmp_path)
+    revisions = cluster.revisions
     for index, source in [
         (80, Source(url, index=80)),
         (97, Source(url, time=format_time_ms(cluster.time_ms(97)))),
@@ -101,7 +103,8 @@ def test_keys_that_no_command_depends_on_are_not_held(tmp_path):
 
 
 def test_v2_nodes_come_parents_first_with_hidden_ones_and_expiry(tmp_path):
-    cluster, later_ns = backups.Source(tmp_path), 2 * 10**18
+    cluster = backups.Source(tmp_path)
+    later_ns = 2 * 10**18
     apply_v2(cluster, v2.CommandKind.SET, b"/app/z/_hidden", value=b"1")
     cluster.checkpoint()
     apply_v2(cluster, v2.CommandKind.SET, b"/app/empty", is_dir=True, expiration_ns=later_ns)
@@ -120,7 +123,8 @@ def test_v2_nodes_come_parents_first_with_hidden_ones_and_expiry(tmp_path):
 
 
 def test_encryption_timelines_and_damage_are_handled_as_in_a_restore(tmp_path, capsys):
-    url, key_file = tmp_path / "backup", tmp_path / "key"
+    url = tmp_path / "backup"
+    key_file = tmp_path / "key"
     key_file.write_text("ab" * 32)
     key_file.chmod(0o600)
     key = read_key_file(str(key_file))
@@ -166,7 +170,8 @@ def test_an_undo_warns_of_damage_after_the_deletion(tmp_path, capsys, kind):
     cluster.put(b"a/1", b"old")
     cluster.checkpoint()
     cluster.apply_v3(command.DELETE_RANGE, rpc.DeleteRangeRequest(key=b"a/1"))
-    deleted, segments = (cluster.store.revision,) * 2, [cluster.ship()]
+    deleted = (cluster.store.revision,) * 2
+    segments = [cluster.ship()]
     for _ in range(2):
         cluster.put(b"b", b"")
         segments.append(cluster.ship())
@@ -177,7 +182,8 @@ def test_an_undo_warns_of_damage_after_the_deletion(tmp_path, capsys, kind):
 
 
 def test_a_v3_deletion_gives_only_the_keys_that_its_range_has_removed(tmp_path):
-    cluster, terminating = backups.Source(tmp_path), b'{"metadata":{"deletionTimestamp":"now"}}'
+    cluster = backups.Source(tmp_path)
+    terminating = b'{"metadata":{"deletionTimestamp":"now"}}'
     for key in (b"a/1", b"a/2", b"a/3", b"a/4"):
         cluster.put(key, key)
     cluster.checkpoint()

@@ -47,9 +47,11 @@ def read_prefix(url):
 
 
 def test_a_recent_period_does_not_touch_the_old_log(tmp_path, monkeypatch):
-    source, url = long_source(tmp_path), str(tmp_path)
+    source = long_source(tmp_path)
+    url = str(tmp_path)
     time = format_time_ms(source.time_ms(53))
-    touched, stat = set(), os.stat
+    touched = set()
+    stat = os.stat
 
     def counting_stat(path, **keywords):
         if str(path).startswith(url) and Path(path).parent.name == "log":

@@ -13,7 +13,8 @@ from tests.server.restore.continuous.backups import DAY_MS, SECOND, START_MS, So
 
 
 def test_the_logs_of_a_cluster_and_its_running_copy_are_not_mixed(tmp_path: Path) -> None:
-    original, copy = Source(tmp_path), Source(tmp_path)
+    original = Source(tmp_path)
+    copy = Source(tmp_path)
     for source, name, count in ((original, b"original", 2), (copy, b"copy", 4)):
         source.put(b"shared", b"")
         source.checkpoint()

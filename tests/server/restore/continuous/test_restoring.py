@@ -308,7 +308,8 @@ def test_the_new_revision_is_above_all_timelines_unless_it_is_given(tmp_path: Pa
 def test_an_interrupted_restore_never_starts_and_can_be_repeated(
     stride: int, tmp_path: Path
 ) -> None:
-    source, states = usual_source(tmp_path), set()
+    source = usual_source(tmp_path)
+    states = set()
     source.put(b"large", b"x" * 1000)
     source.ship()
     for fault, files in interrupted(

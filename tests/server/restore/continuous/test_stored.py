@@ -34,7 +34,8 @@ def test_a_stored_backup_is_restored_whole(archive: Path, tmp_path: Path) -> Non
     with tarfile.open(archive) as opened:
         opened.extraction_filter = getattr(tarfile, "data_filter", None)  # missing before 3.11.4
         opened.extractall(tmp_path)
-    url, key = tmp_path / "backup", f"--backup-key-file={tmp_path / 'backup.key'}"
+    url = tmp_path / "backup"
+    key = f"--backup-key-file={tmp_path / 'backup.key'}"
     assert len(list(url.glob("*/checkpoints/*"))) == 1
     assert len(list(url.glob("*/log/*"))) >= 2
     checked = verify(url, key)
@@ -54,7 +55,8 @@ def test_a_stored_backup_is_restored_whole(archive: Path, tmp_path: Path) -> Non
 
 
 def check_v3(url: str, stage: str) -> None:
-    lease, first = 1 + STAGES.index(stage), 2 + 4 * STAGES.index(stage)
+    lease = 1 + STAGES.index(stage)
+    first = 2 + 4 * STAGES.index(stage)
     with Client(url, user=stage, password=PASSWORD) as client:
         found = [(kv.key, kv.value, kv.mod_revision) for kv in client.get_prefix(f"/{stage}/")]
     assert found == [
@@ -69,7 +71,8 @@ def check_v3(url: str, stage: str) -> None:
 
 
 def check_v2(url: str, stage: str) -> None:
-    http, root = Audited(url, Path()), basic("root", PASSWORD)
+    http = Audited(url, Path())
+    root = basic("root", PASSWORD)
     for name, expires in (("key", False), ("_hidden", True)):
         node = http.send("GET", f"/v2/keys/{stage}/{name}")[1]["node"]
         assert (node["value"], "expiration" in node) == (stage, expires)

@@ -168,7 +168,8 @@ def test_a_time_that_would_need_a_guess_is_rejected_with_the_cause(text: str, ca
 
 
 def test_mutated_times_raise_nothing_but_value_errors() -> None:
-    random, accepted = Random(1), 0
+    random = Random(1)
+    accepted = 0
     samples = ["9999-12-31T23:59:59.5-23:00", "0001-01-01 0:00", "2026-03-01 9:30", "99999d ago"]
     samples += ["Sun Mar  1 14:02:03 UTC 2026", "yesterday 14:02 +01:00", "@1772370000.25"]
     for _ in range(1500):
@@ -211,7 +212,8 @@ def changes_of(text: str, random: Random) -> Iterator[str]:
 @pytest.mark.usefixtures("in_berlin")
 @pytest.mark.parametrize("seed", range(3))
 def test_changing_any_digit_or_word_changes_the_time_or_is_rejected(seed: int) -> None:
-    random, texts = Random(seed), list(OTHERS)
+    random = Random(seed)
+    texts = list(OTHERS)
     for _ in range(60):
         parts = random.sample([random.choice(DATES), random.choice(CLOCKS)], 2)
         texts.append(" ".join([*parts, random.choice(ZONES)]))

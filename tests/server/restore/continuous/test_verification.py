@@ -34,7 +34,8 @@ def test_a_sound_backup_passes_and_nothing_is_changed_or_left(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
-    source, lines = usual_source(tmp_path / "backup"), list[str]()
+    source = usual_source(tmp_path / "backup")
+    lines = list[str]()
     source.ship(25, 45)
     before = objects_in(tmp_path)
     verdict = verify_backup(str(tmp_path / "backup"), None, lines.append)
@@ -131,7 +132,8 @@ def test_objects_that_expire_during_the_check_are_not_damage(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     source = usual_source(tmp_path)
-    target, get = source.archive.target, type(source.archive.target).get
+    target = source.archive.target
+    get = type(source.archive.target).get
     expired = source.archive.read_catalog(FIRST).expired(source.time_ms(30))
 
     def expire_and_get(self: object, name: str) -> bytes:

@@ -73,7 +73,8 @@ class AuthSetup:
     def __init__(self) -> None:
         self.backend = TreeBackend()
         self.authorizer = self.backend.authorizer
-        self.store, self.changes = self.authorizer.store, self.authorizer.changes
+        self.store = self.authorizer.store
+        self.changes = self.authorizer.changes
 
     async def make(self) -> None:
         bobs = Permissions(("/bob/*", "/one"), ("/bob/*",))
@@ -432,7 +433,8 @@ def test_a_rejected_admin_request_is_logged_with_etcds_message(
 @pytest.mark.interpreted
 def test_a_member_that_lags_does_not_honour_a_revoked_v3_root(monkeypatch) -> None:
     async def use() -> None:
-        backend, is_root = TreeBackend(), AsyncMock(return_value=True)
+        backend = TreeBackend()
+        is_root = AsyncMock(return_value=True)
         backend.authorizer.v3_root = Mock(is_root_password=is_root)
 
         async def catch_up():
@@ -450,7 +452,8 @@ def test_a_member_that_lags_does_not_honour_an_old_password_of_v2s_root(auth, mo
     monkeypatch.setattr("etcdpy.server.member.cross_api_auth.CallRequester", lambda _: None)
 
     async def use() -> None:
-        method, call = Mock(is_stream=False), Mock(certificate_names=())
+        method = Mock(is_stream=False)
+        call = Mock(certificate_names=())
         call.head = Mock(metadata=(), token=ROOT.authorization)
         v2 = Mock(authorizer=auth.authorizer, linearized=AsyncMock())
         guarded = _NeedsV2Root(method, v2, Mock(is_enabled=lambda: False), None)

@@ -48,8 +48,10 @@ def put(port, target, body, framing, login):
 @pytest.mark.parametrize("framing", ["whole", "late", "chunked", "continue"])
 @pytest.mark.parametrize("api", ["keys", "raw"])
 def test_a_put_needs_permission(port, api, framing, size_bytes):
-    key, value = f"{api}-{framing}-{size_bytes}", b"x" * size_bytes
-    target, body = f"/v2/{api}/{key}".encode(), b"value=" + value if api == "keys" else value
+    key = f"{api}-{framing}-{size_bytes}"
+    value = b"x" * size_bytes
+    target = f"/v2/{api}/{key}".encode()
+    body = b"value=" + value if api == "keys" else value
     assert put(port, target, body, framing, login=None) == 401
     assert put(port, target, body, framing, login=b"nobody:pw") == 401
     assert ask(port, "GET", f"/v2/raw/{key}?quorum=true").status == 404

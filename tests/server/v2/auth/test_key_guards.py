@@ -18,7 +18,9 @@ from tests.harness.process import wait_until
 from tests.server.v2.asking import ask, begin, finish
 from tests.server.v2.member_thread import MemberThread
 
-KEY, TREE, CHILDREN = ["/app"], ["/app", "/app/*"], ["/app/*"]
+KEY = ["/app"]
+TREE = ["/app", "/app/*"]
+CHILDREN = ["/app/*"]
 #: The permissions of each user, who has one role of the same name.
 USERS = {
     "key-reader": {"read": KEY, "write": []},

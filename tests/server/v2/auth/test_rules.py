@@ -71,7 +71,8 @@ MATCHES = [
 def test_a_pattern_matches_a_key_or_a_prefix(
     pattern: str, key: bytes, alone: bool, below: bool
 ) -> None:
-    reading, writing = permissions_of(role(read=(pattern,))), permissions_of(role(write=(pattern,)))
+    reading = permissions_of(role(read=(pattern,)))
+    writing = permissions_of(role(write=(pattern,)))
     for is_recursive, expected in ((False, alone), (True, below)):
         assert reading.allow(key, is_write=False, is_recursive=is_recursive) is expected
         assert writing.allow(key, is_write=True, is_recursive=is_recursive) is expected

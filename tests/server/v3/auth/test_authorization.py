@@ -184,7 +184,8 @@ def test_only_a_permitted_write_raises_nospace_and_nested_puts_count() -> None:
 def test_a_member_that_lags_does_not_honour_a_revoked_root_role(method) -> None:
     async def test() -> None:
         member = AuthMember()
-        backend, caller = member.backend, member.caller
+        backend = member.backend
+        caller = member.caller
         backend.is_held = True
         stream = caller.open(method, b"", member.root)
         for _ in range(10):  # until the call waits

@@ -182,7 +182,8 @@ def test_a_second_forbidden_renewal_does_not_postpone_the_rejection(member):
     ],
 )
 def test_a_signed_token_from_before_the_last_change_is_rejected(method, message):
-    current, outdated = Member(signs_tokens=True), Member(signs_tokens=True)
+    current = Member(signs_tokens=True)
+    outdated = Member(signs_tokens=True)
     for member in (current, outdated):
         member.add_lease(1, [b"a"])
     outdated.outdate_tokens()
@@ -254,7 +255,8 @@ def test_a_forbidden_update_of_a_single_key_raises_no_alarm(member):
 
 def status_after_catching_up(member, change, method, request, *fields):
     """Return the status of a call that arrives before the member has applied root's `change`."""
-    backend, caller = member.backend, member.caller
+    backend = member.backend
+    caller = member.caller
     backend.is_held = True
     caller.open(*change, member.token_of("root"))
     backend.complete_reads()  # a change of a password waits for one before it is proposed
@@ -293,7 +295,8 @@ def test_a_member_that_lags_rejects_a_former_password():
 
 def test_a_member_that_lags_hides_the_keys_of_a_lease_from_a_former_reader(member):
     member.add_lease(1, [b"a"])
-    backend, caller = member.backend, member.caller
+    backend = member.backend
+    caller = member.caller
     backend.is_held = True
     revoke = rpc.AuthUserRevokeRoleRequest(name="reader", role="reader")
     caller.open("Auth/UserRevokeRole", revoke, member.token_of("root"))

@@ -49,7 +49,8 @@ def test_a_login_fails_if_the_password_changes_during_the_check() -> None:
     stream = caller.open("Auth/Authenticate", rpc.AuthenticateRequest(**AUTH))
     backend.complete_reads()
     (login,) = backend.proposed
-    backend.proposed, backend.is_held = [], False
+    backend.proposed = []
+    backend.is_held = False
     change = rpc.AuthUserChangePasswordRequest(name="root", password="new")
     caller.call(
         "Auth/UserChangePassword", change, rpc.AuthUserChangePasswordResponse, ("token", token)
@@ -117,7 +118,8 @@ def test_no_token_is_signed_for_a_password_changed_while_it_is_checked(
 
 def test_a_new_password_may_be_sent_hashed() -> None:
     """As observed with etcd 3.5.16."""
-    caller, method = Caller(SmallBackend()), "Auth/UserChangePassword"
+    caller = Caller(SmallBackend())
+    method = "Auth/UserChangePassword"
     field = ("token", log_in(caller))
     change = rpc.AuthUserChangePasswordRequest(name="root", hashedPassword="$no base64")
     text = "auth: authentication failed, password was given for no password user"

@@ -33,7 +33,9 @@ class Queue(Proxied):
     def __init__(self, path):
         super().__init__(b"p/")
         self.methods |= lock_methods(self.port) | election_methods(self.port)
-        self.path, self.chance, self.steps = path, None, []
+        self.path = path
+        self.chance = None
+        self.steps = []
         self._call_member, self.member.call = self.member.call, self._call_later
 
     async def start(self):
@@ -96,7 +98,9 @@ async def settle():
 
 async def interleave(path, seed):
     """Lease 1 holds and then releases, while lease 2 makes three calls."""
-    queue, chance, calls = await Queue(path).start(), random.Random(seed), []
+    queue = await Queue(path).start()
+    chance = random.Random(seed)
+    calls = []
     await queue.acquire(1)
 
     async def cancel(stream):
@@ -111,7 +115,8 @@ async def interleave(path, seed):
     for _ in range(early_count):
         await begin()
         await settle()
-    queue.chance, held = chance, None
+    queue.chance = chance
+    held = None
     queue.steps += [begin] * (3 - early_count) + [partial(queue.release, 1), queue.compact]
     queue.steps += [lambda: cancel(chance.choice(calls)) if calls else settle()]
     if calls:
@@ -202,7 +207,8 @@ def test_a_retry_that_overtakes_a_clean_up_waits_while_its_lease_lives(
         queue.chance.random = lambda: 1.0  # nothing is lost
         first.cancel()
         await settle()
-        clean_up, retry = queue.steps.pop(), queue.begin(2)
+        clean_up = queue.steps.pop()
+        retry = queue.begin(2)
         for _ in range(step_count):
             await settle()
             if queue.steps:
@@ -269,7 +275,8 @@ def test_write_permission_is_enough_to_unlock():
             await proxied.call(f"Auth/{name}", request, rpc.AuthRoleAddResponse, tokens["root"])
         message = lock_pb2.UnlockRequest(key=b"m/1").SerializeToString()
         for user, text, count in (("other", "etcdserver: permission denied", 1), ("writer", "", 0)):
-            path, read = "/v3lockpb.Lock/Unlock", rpc.RangeRequest(key=b"m/1")
+            path = "/v3lockpb.Lock/Unlock"
+            read = rpc.RangeRequest(key=b"m/1")
             response = await proxied.client.call(path, message, metadata=[tokens[user]])
             found = await proxied.call("KV/Range", read, rpc.RangeResponse, tokens["root"])
             assert (response.status.text, found.count) == (text, count)

@@ -19,7 +19,8 @@ class Locks(Proxied):
         super().__init__()
         self.methods |= lock.lock_methods(self.port, is_proxy=True)
         self.methods |= election.election_methods(self.port, is_proxy=True)
-        self.sent, self.delayed = [], None
+        self.sent = []
+        self.delayed = None
         self.directly, self.member.call = self.member.call, self._record
 
     async def start(self):
@@ -40,7 +41,8 @@ class Locks(Proxied):
         """Make a call that must succeed, and return the calls to the member that it has caused."""
         self.sent = []
         service = "v3lockpb.Lock" if method.endswith("ock") else "v3electionpb.Election"
-        path, message = f"/{service}/{method}", request.SerializeToString()
+        path = f"/{service}/{method}"
+        message = request.SerializeToString()
         assert (await self.client.call(path, message, metadata=metadata)).status.is_ok
         return self.sent
 

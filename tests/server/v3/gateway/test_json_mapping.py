@@ -94,7 +94,8 @@ def test_responses_have_the_same_bytes(name):
 
 @pytest.mark.parametrize("name", REQUESTS)
 def test_requests_are_read_in_each_style(name):
-    random, kind = Random(name), REQUESTS[name]
+    random = Random(name)
+    kind = REQUESTS[name]
     for has_names, has_numbers, is_deep in [*product((False, True), repeat=3)] * 4:
         message = fill(random, kind())
         shown = MessageToDict(
@@ -118,7 +119,8 @@ def test_only_whole_json_numbers_within_the_range_are_integers():
     valid |= {one: int(one) for one in LIMITS if -(2**63) <= int(one) < 2**63}
     for text in NUMBERS:
         for value in (f'"{text}"', text.strip()):
-            expected, limit = valid.get(value.strip('"')), None
+            expected = valid.get(value.strip('"'))
+            limit = None
             with suppress(json_codec.BadBodyError):
                 limit = read(rpc.RangeRequest, f'{{"limit":{value}}}').limit
             assert limit == expected, value

@@ -82,7 +82,9 @@ def convert(
     """Return what each client gets, and what all together got in each loop iteration."""
 
     async def run() -> tuple[bytes, list[bytes]]:
-        port, turn, clock = port_of(Service(*messages)), asyncio.Lock(), [0]
+        port = port_of(Service(*messages))
+        turn = asyncio.Lock()
+        clock = [0]
         readers = [Reader(port, turn, clock, metadata) for _ in range(clients)]
         reading = asyncio.gather(*(one.read(type(messages[0]), is_stream) for one in readers))
         while not reading.done():
@@ -160,7 +162,8 @@ def test_all_clients_together_get_a_bounded_number_of_bytes_per_iteration() -> N
 @pytest.mark.parametrize("is_stream", [False, True])
 def test_a_bounded_number_of_short_keys_is_converted_per_iteration(is_stream: bool) -> None:
     event = Event(kv=KeyValue(key=b"0123456789", mod_revision=5))
-    one, many = rpc.WatchResponse(events=[event]), rpc.WatchResponse(events=[event] * 5000)
+    one = rpc.WatchResponse(events=[event])
+    many = rpc.WatchResponse(events=[event] * 5000)
     _, iterations = convert(*([one] * 5000 if is_stream else [many]), is_stream=True)
     counts = Counter({place: part.count(b'"kv"') for place, part in enumerate(iterations)})
     assert counts.total() == 5000

@@ -58,7 +58,8 @@ class EmptyClient:
 
 def received_by(name: str, response: bytes) -> list[bytes | Status]:
     """Return what a client with an empty body receives from a method that responds once."""
-    target, client = METHODS[name], EmptyClient()
+    target = METHODS[name]
+    client = EmptyClient()
 
     class ResponseJob(Method):
         is_stream = name == "lease/keepalive"

@@ -16,7 +16,8 @@ def expire_during_a_gap() -> Pair:
     for id_ in range(1, REVOKING_MAX + 11):
         pair.grant(id_, 3)
     pair.pass_time(2.0)
-    pair.one.is_held, pair.one.holds_confirmations = True, False
+    pair.one.is_held = True
+    pair.one.holds_confirmations = False
     pair.loop.pass_time(1.25)
     pair.one.lessor.poll()
     assert len(pair.one.proposed) == REVOKING_MAX
@@ -25,7 +26,8 @@ def expire_during_a_gap() -> Pair:
 
 def test_a_lease_that_a_long_gap_has_spared_still_ends() -> None:
     pair = expire_during_a_gap()
-    leader, leases = pair.one, pair.one.kv_machine.store.leases
+    leader = pair.one
+    leases = pair.one.kv_machine.store.leases
     pair.loop.pass_time(10.0)
     leader.is_held = False
     leader.apply()
@@ -38,7 +40,8 @@ def test_a_lease_that_a_long_gap_has_spared_still_ends() -> None:
 
 def test_a_waiting_renewal_succeeds_if_a_long_gap_spares_its_lease() -> None:
     pair = expire_during_a_gap()
-    lessor, reply = pair.one.lessor, Reply()
+    lessor = pair.one.lessor
+    reply = Reply()
     spared = [one.id for one in pair.one.kv_machine.store.leases if not lessor.is_revoking(one.id)]
     pair.one.lease_times.renew(spared[0], reply)
     pair.turn()
@@ -56,7 +59,8 @@ def test_a_renewal_waits_for_a_slow_apply_only_if_that_may_grant_the_lease_again
     pair.grant(7, 3)
     pair.pass_time(3.1)
     leader = pair.one
-    leader.is_held, leader.holds_confirmations = True, False
+    leader.is_held = True
+    leader.holds_confirmations = False
     leader.lessor.poll()
     if is_granted_again:  # between the revocation and its retry
         leader.propose(Command(LEASE_GRANT, LeaseGrant(7, 5)), IgnoringWaiter())

@@ -28,7 +28,8 @@ class ServedTime:
     """The time in which renewals could be served, as the sum of what each gap counts."""
 
     def __init__(self, backend, loop):
-        self.loop, self.gap_max_s = loop, POLL_S + backend.times.election_s
+        self.loop = loop
+        self.gap_max_s = POLL_S + backend.times.election_s
         self.sum_s = self.confirmed_s = loop.time()
 
     def read(self):
@@ -40,8 +41,11 @@ class ServedTime:
 
 
 def test_the_clock_discounts_every_long_gap_and_no_short_one() -> None:
-    random, backend, loop = Random(0), SmallBackend(), Loop()
-    clock, served = LeaseClock(backend, loop), ServedTime(backend, loop)
+    random = Random(0)
+    backend = SmallBackend()
+    loop = Loop()
+    clock = LeaseClock(backend, loop)
+    served = ServedTime(backend, loop)
     for step in range(3_000):
         loop.pass_time(random.choice([0, 0.25, 0.5, 0.5, 1, 1.5, 1.75, 30]))
         assert clock.read(loop.time()) == served.read(), step
@@ -61,11 +65,14 @@ def grant(backend, id_, ttl_s):
 @pytest.mark.interpreted
 def test_the_groups_of_the_backlog_take_turns_with_their_newest_and_oldest_lease(monkeypatch):
     monkeypatch.setattr(backlog, "GROUPS_MAX", 5)
-    random, backend, waiting = Random(0), SmallBackend(), Backlog()
+    random = Random(0)
+    backend = SmallBackend()
+    waiting = Backlog()
     store = backend.kv_machine.store
     groups, passed = {}, Counter()  # `passed` counts the leases taken since a group's last turn
     for id_ in range(1, 2_000):
-        ttl_s, prefix = random.choice([5, 6]), random.choice([0, 0, 0, 0, 1, 2, 3, 4])
+        ttl_s = random.choice([5, 6])
+        prefix = random.choice([0, 0, 0, 0, 1, 2, 3, 4])
         key_count = random.choice([0, 1, 1, 1, 1, 1, 1, 2, 2, 16, 17])
         grant(backend, id_, ttl_s)
         lease = store.leases.find(id_)
@@ -78,7 +85,8 @@ def test_the_groups_of_the_backlog_take_turns_with_their_newest_and_oldest_lease
         groups.setdefault(name, []).append(lease)
         waiting.add(lease)
         if random.random() < 0.2:
-            count, total = random.randrange(12), sum(map(len, groups.values()))
+            count = random.randrange(12)
+            total = sum(map(len, groups.values()))
             taken = waiting.take(count)
             assert len(taken) == min(count, total)
             while taken:
@@ -99,7 +107,8 @@ class Leader(SmallBackend):
 
     def __init__(self, random, checkpoint_s):
         super().__init__()
-        self.random, self.loop = random, Loop()
+        self.random = random
+        self.loop = Loop()
         self.times = self.times._replace(checkpoint_s=checkpoint_s)
         self.is_held = self.has_quorum = self.is_leader = True
         self.lessor = Lessor(self, self.loop)
@@ -120,7 +129,8 @@ class Leader(SmallBackend):
             waiter.set_result(0)
 
     def propose_internal(self, command):
-        request, now_s = command.request, self.loop.time()
+        request = command.request
+        now_s = self.loop.time()
         lease = self.leases.find(request.id)
         assert self.is_leader
         assert (request.term, request.granted_index) == (self.raft.term, lease.granted_index)
@@ -170,7 +180,8 @@ class Leader(SmallBackend):
         self.promised[lease] = self.loop.time() + lease.ttl_s
 
     def renew(self):
-        id_, token = self.random.randrange(1, 30), object()
+        id_ = self.random.randrange(1, 30)
+        token = object()
         self.unanswered.add(token)
         if self.leases.find(id_) in self.revoking:
             self.late.add(token)
@@ -241,7 +252,9 @@ class Leader(SmallBackend):
         metrics = self.kv_machine.metrics
         for name in ("granted", "renewed", "revoked", "expired"):
             assert getattr(metrics, f"{name}_count") == self.counts[name], name
-        id_, replies, now_s = self.random.randrange(1, 30), [], self.served.read()
+        id_ = self.random.randrange(1, 30)
+        replies = []
+        now_s = self.served.read()
         self.lessor.time_to_live(id_, replies.append)
         lease = self.leases.find(id_)
         if not self.is_leader:

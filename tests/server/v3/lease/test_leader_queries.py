@@ -11,7 +11,8 @@ def test_the_leader_answers_a_query_sent_to_a_follower() -> None:
     pair = Pair()
     pair.grant(7, 50)
     pair.pass_time(9.9)
-    requesting, renewing = pair.two.ask(is_renewal=False), pair.two.ask()
+    requesting = pair.two.ask(is_renewal=False)
+    renewing = pair.two.ask()
     pair.turn()
     assert (requesting.left, renewing.left) == (TimeLeft(40, 50), TimeLeft(50, 50))
     assert pair.note_count == 2  # both queries share one message in each direction
@@ -79,7 +80,8 @@ def test_an_unanswered_query_times_out(leader_id: int, message: str) -> None:
     pair = Pair()
     pair.elect(leader_id)
     pair.is_cut = True
-    reply, timed_out = pair.two.ask(), pair.two.ask()
+    reply = pair.two.ask()
+    timed_out = pair.two.ask()
     pair.pass_time(1)
     timed_out.is_over = True
     pair.pass_time(5.5)
@@ -216,7 +218,8 @@ def test_a_query_whose_reply_is_lost_is_served_again() -> None:
     pair.one.is_held = True
     reply = pair.two.ask()
     pair.turn()
-    pair.is_cut, pair.one.is_held = True, False
+    pair.is_cut = True
+    pair.one.is_held = False
     pair.one.complete_reads()
     pair.turn()
     pair.is_cut = False

@@ -26,8 +26,12 @@ def draw_command(random, id_):
 
 
 def test_the_unapplied_leases_are_exact_and_no_entry_is_read_twice() -> None:
-    random, raft = Random(0), SmallBackend().raft
-    entries, ids, grants, read = {}, {}, set(), set()
+    random = Random(0)
+    raft = SmallBackend().raft
+    entries = {}
+    ids = {}
+    grants = set()
+    read = set()
 
     def committed_entries(low):
         indexes = range(low, min(low + 3, raft.commit + 1))
@@ -41,7 +45,8 @@ def test_the_unapplied_leases_are_exact_and_no_entry_is_read_twice() -> None:
     for _ in range(2_000):
         for _ in range(random.randrange(4)):
             raft.commit += 1
-            id_, other_kind = random.randrange(1, 8), list(EntryKind)[-1]
+            id_ = random.randrange(1, 8)
+            other_kind = list(EntryKind)[-1]
             other = random.choice([{}, {}, {"machine": NUMBER + 1}, {"kind": other_kind}])
             command = draw_command(random, id_)
             entries[raft.commit] = entry_of(raft.commit, command, **other)
@@ -60,8 +65,12 @@ class Query:
     """A waiter that checks its outcome against all that was true since it was sent."""
 
     def __init__(self, cluster, member, kind, id_):
-        self.cluster, self.member, self.kind, self.id = cluster, member, kind, id_
-        self.sent_s, self.confirmation_count = cluster.loop.time(), cluster.confirmation_count
+        self.cluster = cluster
+        self.member = member
+        self.kind = kind
+        self.id = id_
+        self.sent_s = cluster.loop.time()
+        self.confirmation_count = cluster.confirmation_count
         self.existed = {id_ in cluster.committed}
         cluster.pending.append(self)
 
@@ -94,9 +103,12 @@ class Cluster(Pair):
     def __init__(self, random):
         super().__init__()
         self.random = random
-        self.committed, self.entries = set(), {}
-        self.pending, self.confirming = [], []
-        self.confirmation_count, self.counts = 0, Counter()
+        self.committed = set()
+        self.entries = {}
+        self.pending = []
+        self.confirming = []
+        self.confirmation_count = 0
+        self.counts = Counter()
         for member in self.members.values():
             member.is_held, member.caught_up = True, set(LEARNER_IDS[::2])
             member.confirm_leader = self.confirming.append
@@ -113,7 +125,8 @@ class Cluster(Pair):
             self.pending.remove(self.random.choice(self.pending))
 
     def commit(self):
-        id_, index = self.random.choice([1, 2, 3]), self.one.raft.commit + 1
+        id_ = self.random.choice([1, 2, 3])
+        index = self.one.raft.commit + 1
         command = draw_command(self.random, id_)
         self.entries[index] = entry_of(index, command)
         is_grant = isinstance(command.request, LeaseGrant)
@@ -155,7 +168,8 @@ class Cluster(Pair):
 
     def heal(self):
         """Every query ends soon after the faults do, and leaves nothing behind."""
-        self.is_cut, self.one.rejection = False, None
+        self.is_cut = False
+        self.one.rejection = None
         if not self.one.raft.leader_id:
             self.elect(1)
         for _ in range(round(QUERY_TIMEOUT_S / POLL_S) + 8):
@@ -201,8 +215,10 @@ def test_a_lease_does_not_expire_while_its_renewal_waits_for_apply() -> None:
     pair = Pair()
     pair.grant(7, 3)
     pair.pass_time(2)
-    leader, again = pair.one, Command(LEASE_GRANT, LeaseGrant(7, 3))
-    leader.is_held, leader.holds_confirmations = True, False
+    leader = pair.one
+    again = Command(LEASE_GRANT, LeaseGrant(7, 3))
+    leader.is_held = True
+    leader.holds_confirmations = False
     leader.raft.commit += 1
     leader.raft.committed_entries = lambda low: [entry_of(low, again)]
     reply = pair.two.ask()

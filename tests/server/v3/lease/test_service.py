@@ -176,9 +176,11 @@ def test_leases_that_expire_together_are_revoked_as_fast_as_the_log_applies_them
     for id_ in range(1, 1_001):
         caller.grant(id_, 2)
     caller.grant(-1, 3)
-    backend.is_held, backend.holds_confirmations = True, False
+    backend.is_held = True
+    backend.holds_confirmations = False
     caller.pass_time(3.5)
-    leases, alive = backend.kv_machine.store.leases, []
+    leases = backend.kv_machine.store.leases
+    alive = []
     while leases:
         assert len(backend.proposed) == min(len(leases), lessor.REVOKING_MAX)
         backend.apply()
@@ -195,7 +197,8 @@ def test_a_lease_with_another_prefix_does_not_wait_in_the_middle_of_a_crowd() ->
         caller.grant(id_, 2)
         store.put(b"/locks/a/1" if id_ == 500 else b"/crowd/%d" % id_, b"", id_)
         store.commit()
-    backend.is_held, backend.holds_confirmations = True, False
+    backend.is_held = True
+    backend.holds_confirmations = False
     caller.pass_time(3.5)
     backend.apply()
     assert store.leases.find(500) is None
@@ -323,7 +326,8 @@ def test_a_renewal_waits_until_the_log_has_cleared_the_checkpoint() -> None:
     backend.rejection = EtcdError(121, b"etcdserver: too many requests")
     caller.pass_time(0.2)
     assert stream.renewed() == []
-    backend.rejection, backend.is_held = None, False
+    backend.rejection = None
+    backend.is_held = False
     caller.pass_time(0.2)
     assert stream.renewed() == [(1, 1000)]
     assert caller.left(1).TTL == 999
@@ -371,7 +375,8 @@ def test_a_renewal_that_waits_for_a_revocation_is_retried_with_the_next_leader(
     backend = SmallBackend()
     caller = LeaseClient(backend)
     caller.grant(1, 2)
-    backend.is_held, backend.holds_confirmations = True, False
+    backend.is_held = True
+    backend.holds_confirmations = False
     caller.pass_time(2.6)
     stream = KeepAliveStream(caller)
     stream.renew(1)
@@ -438,7 +443,8 @@ def test_identical_leases_restored_from_a_backup_expire() -> None:
 def test_a_lease_that_one_batch_grants_and_revokes_counts_as_both() -> None:
     backend = SmallBackend()
     LeaseClient(backend)
-    leases, metrics = backend.kv_machine.store.leases, backend.kv_machine.metrics
+    leases = backend.kv_machine.store.leases
+    metrics = backend.kv_machine.metrics
     for id_ in (1, 2):
         leases.add(Lease(id_, 5, 1))
     leases.remove(1)

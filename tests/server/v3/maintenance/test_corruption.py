@@ -28,7 +28,8 @@ def test_only_comparable_hashes_are_returned(
     monkeypatch, caplog, *, theirs: bytes | None, compacted: int, member_count: int, hash_count: int
 ) -> None:
     async def compare() -> dict[int, int]:
-        own, other = SmallBackend(), SmallBackend()
+        own = SmallBackend()
+        other = SmallBackend()
         put(own, b"1")
         put(other, theirs or b"")
         other.kv_machine.store.compacted = compacted

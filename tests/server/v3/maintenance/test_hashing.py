@@ -25,10 +25,12 @@ def test_few_bytes_are_hashed_per_iteration(
     for number in range(8):
         put = rpc.PutRequest(key=b"%d" % number, value=bytes([number]) * value_bytes)
         caller.call("KV/Put", put, rpc.PutResponse)
-    request, kind = getattr(rpc, f"{method}Request")(), getattr(rpc, f"{method}Response")
+    request = getattr(rpc, f"{method}Request")()
+    kind = getattr(rpc, f"{method}Response")
     expected = caller.call(f"Maintenance/{method}", request, kind).hash
     extend = in_python.extend if implementation == "python" else google_crc32c.extend
-    sizes, turn = [0], caller.loop.turn
+    sizes = [0]
+    turn = caller.loop.turn
 
     def counted_extend(checksum: int, data: bytes) -> int:
         sizes[-1] += len(data)

@@ -20,7 +20,8 @@ def test_status_describes_the_local_member() -> None:
     assert status.raftIndex == status.raftAppliedIndex == 4
     assert status.dbSize == status.dbSizeInUse == 20_480
     assert not status.errors
-    backend.raft.leader_id, backend.is_learner = 0, True
+    backend.raft.leader_id = 0
+    backend.is_learner = True
     status = caller.call("Maintenance/Status", rpc.StatusRequest(), rpc.StatusResponse)
     assert (status.leader, status.isLearner) == (0, True)
     assert list(status.errors) == ["etcdserver: no leader"]
@@ -46,7 +47,8 @@ def test_a_write_beyond_the_quota_raises_an_alarm_and_is_rejected() -> None:
     backend = SmallBackend()
     backend.limits = backend.limits._replace(keys_bytes=20_480 + 300)
     caller = Caller(backend)
-    large, small = rpc.PutRequest(key=b"a", value=b"v" * 100), rpc.PutRequest(key=b"a")
+    large = rpc.PutRequest(key=b"a", value=b"v" * 100)
+    small = rpc.PutRequest(key=b"a")
     assert caller.call("KV/Put", small, rpc.PutResponse)
     backend.is_held = True
     stream = caller.open("KV/Put", large)
@@ -92,7 +94,8 @@ def test_the_size_falls_after_a_compaction_without_a_defragmentation() -> None:
 def test_a_defragmentation_does_not_wait_for_readers_of_compacted_history() -> None:
     """Recovery from a full quota must work while a snapshot is being written."""
     backend = SmallBackend()
-    caller, store = Caller(backend), backend.kv_machine.store
+    caller = Caller(backend)
+    store = backend.kv_machine.store
     for _ in range(60):
         caller.call("KV/Put", rpc.PutRequest(key=b"a", value=b"v" * 900), rpc.PutResponse)
     store.pin(2)

@@ -25,7 +25,8 @@ class BothStores:
     """
 
     def __init__(self, value_count: int) -> None:
-        self.backend, self.tree = SmallBackend(), Tree()
+        self.backend = SmallBackend()
+        self.tree = Tree()
         self.caller = Caller(self.backend, count().__next__)
         self.source = SimpleNamespace(tree=self.tree, has_auth=lambda: False)
         self.caller.methods[PATH.encode()].v2 = self.source
@@ -33,7 +34,8 @@ class BothStores:
             self.write()
 
     def write(self) -> None:
-        store, key = self.backend.kv_machine.store, b"/1/%d" % (self.tree.index % 50)
+        store = self.backend.kv_machine.store
+        key = b"/1/%d" % (self.tree.index % 50)
         apply(self.tree, Command(CommandKind.SET, 0, key, bytes(5000)))
         store.put(key, b"", 0)
         store.commit()

@@ -31,7 +31,8 @@ LIMITS = {
 
 
 def test_items_keep_the_order_of_each_stream_and_clients_take_turns() -> None:
-    random, queue = Random(0), LaneQueue()
+    random = Random(0)
+    queue = LaneQueue()
     lanes = [Lane(number % 3, number % 6) for number in range(12)]
     items, passed = {}, Counter()  # the lanes of each item; the slices since a client's last one
     for step in range(4_000):
@@ -39,7 +40,10 @@ def test_items_keep_the_order_of_each_stream_and_clients_take_turns() -> None:
             items[step] = random.choices(lanes, k=random.choice([1, 1, 1, 3]))
             queue.add(step, items[step])
         elif items:
-            ready, busy, loads, waits = {}, set(), Counter(), Counter()
+            ready = {}
+            busy = set()
+            loads = Counter()
+            waits = Counter()
             for item, own in items.items():
                 if busy.isdisjoint(own):
                     ready[item] = own[0].client
@@ -66,7 +70,9 @@ class Listener:
     """A watch that checks each delivery against what was written."""
 
     def __init__(self, scene, key, lane, since):
-        self.scene, self.key, self.lane = scene, key, lane
+        self.scene = scene
+        self.key = key
+        self.lane = lane
         self.position = sum(revision < since for revision in scene.written[key])
         self.is_broken = False
         self.listen(since)
@@ -80,7 +86,8 @@ class Listener:
         self.scene.dispatcher.leave(watcher)
 
     def on_events(self, delivery):
-        scene, batch = self.scene, delivery.batch
+        scene = self.scene
+        batch = delivery.batch
         if self.is_broken:
             raise ConnectionError
         scene.notified_count += 1
@@ -114,14 +121,19 @@ class Scene:
     """A dispatcher that runs one step in each loop iteration, with a crowd and small groups."""
 
     def __init__(self, random):
-        self.random, self.backend, self.loop = random, SmallBackend(), Loop()
+        self.random = random
+        self.backend = SmallBackend()
+        self.loop = Loop()
         machine = self.backend.kv_machine
-        self.hub, self.store, self.metrics = machine.hub, machine.store, machine.metrics
+        self.hub = machine.hub
+        self.store = machine.store
+        self.metrics = machine.metrics
         scheduler = Scheduler(self.loop.call_soon, count().__next__)
         self.dispatcher = Dispatcher(machine, Schedulers(scheduler, scheduler), self.loop)
         self.lanes = [Lane(number % 2, number % 3) for number in range(6)]
         self.written, self.newest, self.counts = defaultdict(list), Counter(), Counter()
-        self.listeners, self.marks = [], set()
+        self.listeners = []
+        self.marks = set()
         self.notified_count = self.unread_steps = self.bystander_turns = 0
         self.bystander = Listener(self, b"quiet", Lane("quiet", "quiet"), 2)
 
@@ -165,7 +177,8 @@ class Scene:
 
     def request_progress(self):
         """The action runs when the stream's synced watches have all earlier events and no other."""
-        lane, mark = self.random.choice(self.lanes), object()
+        lane = self.random.choice(self.lanes)
+        mark = object()
         own = [one for one in self.listeners if one.lane is lane and one.watcher.is_synced]
         expected = [(one, one.watcher, len(self.written[one.key])) for one in own]
 
@@ -215,7 +228,8 @@ class Scene:
         return listener.position == len(self.written[listener.key])
 
     def check(self):
-        own, queued = self.dispatcher, self.deliveries()
+        own = self.dispatcher
+        queued = self.deliveries()
         assert (own._live_bytes, own._history_bytes, own._history_count) == self.count_queued()
         waiting_count = sum(len(one.batch.watchers) - one.notified_count for one in queued)
         assert self.metrics.waiting_count == waiting_count
@@ -250,7 +264,8 @@ def test_every_watch_gets_its_events_in_order_and_none_starves(seed, monkeypatch
     for name, value in LIMITS.items():
         monkeypatch.setattr(dispatcher, name, value)
     monkeypatch.setattr(unsynced, "REVISIONS_MAX", 10)
-    random, catch_up = Random(seed), WatchHub.catch_up
+    random = Random(seed)
+    catch_up = WatchHub.catch_up
     scene = Scene(random)
     monkeypatch.setattr(WatchHub, "catch_up", lambda *args: (scene.on_read(), catch_up(*args)))
     weights = {
@@ -268,7 +283,8 @@ def test_every_watch_gets_its_events_in_order_and_none_starves(seed, monkeypatch
 @pytest.mark.interpreted
 def test_a_client_with_large_events_gets_fewer_turns(monkeypatch):
     monkeypatch.setattr(dispatcher, "WATCHERS_PER_SLICE", 1)
-    scene, served = Scene(Random(0)), Counter()
+    scene = Scene(Random(0))
+    served = Counter()
     for key in (b"small", b"large"):
         for _ in range(100):
             listener = Listener(scene, key, Lane(key, key), 2)

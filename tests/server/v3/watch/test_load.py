@@ -32,7 +32,8 @@ def revisions_by_id(stream: Watching) -> dict[int, list[int]]:
 def work(monkeypatch: pytest.MonkeyPatch) -> Counter[str]:
     """Count the changes read from the history, and the events collected from them."""
     counted = Counter[str]()
-    begin_run, flush = unsynced._Scan.begin_run, unsynced.UnsyncedWatchers._flush
+    begin_run = unsynced._Scan.begin_run
+    flush = unsynced.UnsyncedWatchers._flush
 
     def count_read(scan: Any, versions: list[bytes], *others: Any) -> None:
         counted.update(read=len(versions))
@@ -90,7 +91,8 @@ def test_watches_that_resume_one_by_one_share_a_pass(work: Counter[str]) -> None
     backend = SmallBackend()
     put(backend, *[b"a"] * 100)
     caller = Caller(backend)
-    timers, stream = caller.timers(), Watching(caller)
+    timers = caller.timers()
+    stream = Watching(caller)
     for _ in range(200):
         stream.create(start_revision=2)
         caller.pass_time(0.002)
@@ -107,7 +109,8 @@ def test_streams_that_resume_one_by_one_share_passes(work: Counter[str]) -> None
     backend = SmallBackend()
     put(backend, b"a", *[b"b"] * 1_099)
     caller = Caller(backend, lambda: 0.0)  # the machine's speed must not decide what is shared
-    timers, streams = caller.timers(), [Watching(caller) for _ in range(50)]
+    timers = caller.timers()
+    streams = [Watching(caller) for _ in range(50)]
     for stream in streams:
         stream.create(start_revision=2)
         caller.pass_time(0.002)
@@ -157,7 +160,8 @@ def test_a_slow_client_misses_nothing_whatever_is_kept_or_dropped(
     keys = [b"%d" % (number % 3) for number in range(60)]
     send_creates(stream, [{"key": key} for key in keys])
     caller.turn()
-    written, cancelled = defaultdict(list), set(random.sample(range(60), 10))
+    written = defaultdict(list)
+    cancelled = set(random.sample(range(60), 10))
     for step in range(80):
         for key in random.choices(keys, k=random.randrange(4)):
             put(backend, key, value=b"v" * random.choice([1, 2_000]))
@@ -183,7 +187,8 @@ def test_watches_are_closed_in_slices(streams: int, each: int, is_lost: bool) ->
         stream = Watching(caller)
         send_creates(stream, [{"key": b"%d %d" % (number, n)} for n in range(each)])
     caller.turn()
-    metrics, calls = backend.kv_machine.metrics, caller.server._sender.calls
+    metrics = backend.kv_machine.metrics
+    calls = caller.server._sender.calls
     left = [(metrics.watches_count, len(calls))]
     assert left == [(streams * each, streams)]
     if is_lost:
@@ -218,7 +223,8 @@ def test_a_read_error_ends_only_the_streams_that_need_the_history(
     put(backend, *[b"a"] * 100, value=b"v" * 100)
     MemoryDisk(Random(1)).flush(backend.kv_machine.store.engine)
     caller = Caller(backend)
-    live, failing = Watching(caller), Watching(caller)
+    live = Watching(caller)
+    failing = Watching(caller)
     live.create()
     live.receive()
 

@@ -75,7 +75,8 @@ def test_a_stalled_stream_is_reset_only_when_others_need_its_memory(
 ) -> None:
     monkeypatch.setattr(watch_memory, "TOTAL_SENDING_BYTES_MAX", BATCH_BYTES)
     backend, caller, memory = stalled_caller()
-    stalled, small = watch_history(caller), Watching(caller)
+    stalled = watch_history(caller)
+    small = Watching(caller)
     caller.pass_time(60)
     assert not caller.was_reset
     waiting = watch_history(caller)
@@ -97,7 +98,9 @@ def test_an_abandoned_stream_is_reset_although_its_connection_is_read(
 ) -> None:
     monkeypatch.setattr(watch_memory, "TOTAL_SENDING_BYTES_MAX", BATCH_BYTES)
     _, caller, _ = stalled_caller()
-    slow, abandoned, waiting = Watching(caller), Watching(caller), Watching(caller)
+    slow = Watching(caller)
+    abandoned = Watching(caller)
+    waiting = Watching(caller)
     slow.create(start_revision=REVISIONS[-3])
     abandoned.create(start_revision=REVISIONS[0])
     waiting.create(start_revision=REVISIONS[0])
@@ -135,7 +138,8 @@ def test_a_piece_never_ends_within_a_revision(monkeypatch: pytest.MonkeyPatch) -
     deletion = [{"request_delete_range": {"key": b"b", "range_end": b"c"}}]
     for operations in (puts, deletion, puts):
         caller.call("KV/Txn", rpc.TxnRequest(success=operations), rpc.TxnResponse)
-    stream, first = Watching(caller), REVISIONS[-1] + 1
+    stream = Watching(caller)
+    first = REVISIONS[-1] + 1
     caller.is_reading = True
     stream.create(b"b", range_end=b"c", start_revision=first, prev_kv=True)
     assert [
@@ -147,7 +151,8 @@ def test_a_piece_never_ends_within_a_revision(monkeypatch: pytest.MonkeyPatch) -
 @pytest.mark.parametrize("watch_count", [1, 3])
 def test_a_busy_client_gets_the_events_that_are_compacted_meanwhile(watch_count: int) -> None:
     backend, caller, memory = stalled_caller()
-    stream, first = Watching(caller), REVISIONS[-1] + 1
+    stream = Watching(caller)
+    first = REVISIONS[-1] + 1
     for number in range(watch_count):
         stream.create(prev_kv=number == 1)
     stream.receive()
@@ -190,7 +195,9 @@ def test_a_stream_that_fills_the_memory_costs_no_other_its_buffer(
     other = Caller(backend)
     other.is_reading = False
     other.methods.update(caller.methods)
-    greedy, modest, first = Watching(caller), Watching(other), REVISIONS[-1] + 1
+    greedy = Watching(caller)
+    modest = Watching(other)
+    first = REVISIONS[-1] + 1
     greedy.create(b"b")
     modest.create()
     put(backend, *[b"a"] * 100, *[b"b"] * 600, value=b"v" * 4 * KB)
@@ -210,7 +217,9 @@ def test_one_stalled_connection_leaves_room_for_the_buffer_of_another(
     other = Caller(backend)
     other.is_reading = False
     other.methods.update(caller.methods)
-    greedy, modest, first = Watching(caller), Watching(other), REVISIONS[-1] + 601
+    greedy = Watching(caller)
+    modest = Watching(other)
+    first = REVISIONS[-1] + 601
     greedy.create(b"b")
     modest.create()
     put(backend, *[b"b"] * 600, *[b"a"] * 100, value=b"v" * 4 * KB)
@@ -269,7 +278,8 @@ def catch_up(caller: Caller, streams: list[Watching], owners: list[blocked.Block
 
 def check_accounts(memory: WatchMemory, streams: list[blocked.BlockedWatches]) -> None:
     """Check the counted memory against what the streams really buffer."""
-    held, holder_count = set(), 0
+    held = set()
+    holder_count = 0
     for stream in streams:
         deliveries = {each for backlog in stream._buffered.values() for each in backlog}
         sizes = [[one.size_bytes for one in blocked._allocations_of(each)] for each in deliveries]
@@ -300,12 +310,15 @@ def test_slow_clients_miss_nothing_and_all_memory_is_counted_and_returned(
     )
     random = Random(stream_bytes)
     backend, caller, memory = stalled_caller()
-    store, keys = backend.kv_machine.store, [b"x", b"y", b"z"]
+    store = backend.kv_machine.store
+    keys = [b"x", b"y", b"z"]
     streams = [Watching(caller) for _ in range(3)]
     responses = defaultdict(list)
     watches, written = {}, defaultdict(list)  # the key, first revision and revision at creation
     for step in range(1, 1_501):
-        stream, key, draw = random.choice(streams), random.choice(keys), random.random()
+        stream = random.choice(streams)
+        key = random.choice(keys)
+        draw = random.random()
         id_ = random.randrange(1, 4)
         if draw < 0.45:
             put(backend, key, value=bytes(random.choice([1] * 6 + [3 * KB] * 3 + [40 * KB])))

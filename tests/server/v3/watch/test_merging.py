@@ -32,7 +32,8 @@ def random_change(random: Random) -> Command:
 
 def events_by_watch(seed: int, *, is_batched: bool) -> dict[int, list[bytes]]:
     """Make random changes and create random watches; return the events of each watch."""
-    random, backend = Random(seed), SmallBackend()
+    random = Random(seed)
+    backend = SmallBackend()
     stream = Watching(Caller(backend))
     for _ in range(12):
         stream.create(
@@ -78,7 +79,8 @@ def test_a_batch_is_split_between_revisions_at_the_size_limit() -> None:
 
 def test_a_new_watch_and_a_progress_request_in_the_middle_of_a_batch() -> None:
     backend = SmallBackend()
-    stream, change = Watching(Caller(backend)), Command(command.PUT, PutRequest(b"a", b""))
+    stream = Watching(Caller(backend))
+    change = Command(command.PUT, PutRequest(b"a", b""))
     stream.create()
     apply(backend, change)
     stream.create()

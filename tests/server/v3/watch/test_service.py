@@ -180,7 +180,8 @@ def test_a_backlog_of_revisions_is_batched_into_fewer_responses(
 
 
 def test_events_queued_for_a_large_watcher_group_are_sent_in_one_response() -> None:
-    backend, crowd = SmallBackend(), 3 * dispatcher.WATCHERS_PER_SLICE
+    backend = SmallBackend()
+    crowd = 3 * dispatcher.WATCHERS_PER_SLICE
     stream = Watching(Caller(backend))
     for _ in range(crowd):
         stream.create(b"a")
@@ -235,7 +236,8 @@ def test_large_responses_are_fragmented_only_on_request() -> None:
 def test_losing_the_leader_ends_only_streams_that_require_one() -> None:
     backend = SmallBackend()
     caller = Caller(backend)
-    plain, strict = Watching(caller), Watching(caller, HAS_LEADER)
+    plain = Watching(caller)
+    strict = Watching(caller, HAS_LEADER)
     for stream in (plain, strict):
         stream.create()
     backend.raft.leader_id = 0
@@ -289,7 +291,8 @@ def test_closing_a_stream_releases_its_resources() -> None:
 def test_progress_does_not_overtake_history_that_is_read_while_it_waits(is_requested: bool) -> None:
     backend = SmallBackend()
     caller = Caller(backend, count().__next__)  # each slice takes a whole event loop iteration
-    stream, others = Watching(caller), Watching(caller)
+    stream = Watching(caller)
+    others = Watching(caller)
     stream.create(b"b", progress_notify=True)
     for _ in range(12 * dispatcher.WATCHERS_PER_SLICE):
         others.create()

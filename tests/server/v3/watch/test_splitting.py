@@ -49,7 +49,8 @@ def test_no_response_with_several_revisions_exceeds_the_limit(
 
 def test_a_revision_stays_whole_and_a_large_one_is_sent_alone() -> None:
     backend = SmallBackend()
-    store, counts = backend.kv_machine.store, [12, 1, 6, 3, 4, 12, 1]
+    store = backend.kv_machine.store
+    counts = [12, 1, 6, 3, 4, 12, 1]
     for count in counts:
         for number in range(count):
             store.put(b"a%d" % number, VALUE, 0)

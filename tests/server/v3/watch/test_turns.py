@@ -136,9 +136,11 @@ def test_the_history_collected_for_all_groups_has_one_limit(
 ) -> None:
     monkeypatch.setattr(unsynced, "COLLECTED_BYTES_MAX", 5_000)
     monkeypatch.setattr(unsynced, "PIECE_REVISIONS", 30)
-    backend, keys = SmallBackend(), [b"%d" % number for number in range(20)]
+    backend = SmallBackend()
+    keys = [b"%d" % number for number in range(20)]
     put(backend, *keys * 10, value=bytes(100))
-    hub, store = WatchHub(slice_keys=1), backend.kv_machine.store
+    hub = WatchHub(slice_keys=1)
+    store = backend.kv_machine.store
     received: dict[Watcher, list[int]] = {}
     for number, key in enumerate(keys):
         for since in (2, 150):

@@ -42,7 +42,8 @@ async def late_listings_and_an_idle_cluster_are_no_problem(seed: int) -> World:
         hidden_s = max(began_s, time.time() - 90)
         return (one for one in list_objects(*arguments) if not is_follower or one[2] < hidden_s)
 
-    began_s, BUCKET.list_objects = time.time(), list_late
+    began_s = time.time()
+    BUCKET.list_objects = list_late
     for step in range(64):
         await world.write(step < 33)
         await asyncio.sleep(10)
@@ -113,7 +114,8 @@ async def a_backup_is_read_back_soon_after_a_long_outage(seed: int) -> World:
     from etcdpy.server.backup.shipping import verifying
     from etcdpy.server.monitoring import problem_rules
 
-    verifying.AVERAGE_BYTES_PER_S, problem_rules._HOUR_S = 1, 10
+    verifying.AVERAGE_BYTES_PER_S = 1
+    problem_rules._HOUR_S = 10
     verifying.PAUSE_MAX_S = problem_rules._DAY_S = 400
     world, _ = await _begin(seed, 1)
     BUCKET.put = _deny
@@ -129,7 +131,8 @@ async def one_failed_reading_of_a_large_backup_is_soon_repeated(seed: int) -> Wo
     from etcdpy.server.backup.shipping import verifying
 
     world, _ = await _begin(seed, 1)
-    verifying.AVERAGE_BYTES_PER_S, get = 1, BUCKET.get
+    verifying.AVERAGE_BYTES_PER_S = 1
+    get = BUCKET.get
     BUCKET.get = lambda name: _deny() if "/log/" in name else get(name)
     await asyncio.sleep(60)
     del BUCKET.get

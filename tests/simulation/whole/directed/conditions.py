@@ -122,7 +122,8 @@ async def a_full_follower_ends_watches_but_renews_leases(seed: int) -> World:
 
 async def a_stalled_follower_ends_watches_but_renews_leases(seed: int) -> World:
     world, (leader, follower, _) = await _create(seed)
-    lease, watches = await leader.call("lease/grant", TTL=600), _watch(world, follower)
+    lease = await leader.call("lease/grant", TTL=600)
+    watches = _watch(world, follower)
     async with faults.stalled_disk(world, follower):
         await world.write(3, [leader])
         await _expect_turned_away(world, follower, watches, "it cannot write its log", 12)
@@ -141,7 +142,8 @@ async def a_stalled_sole_member_keeps_its_watches(seed: int) -> World:
 
 async def a_follower_without_its_leader_lets_its_clients_go(seed: int) -> World:
     world, (leader, follower, _) = await _create(seed)
-    lease, watches = await leader.call("lease/grant", TTL=600), _watch(world, follower)
+    lease = await leader.call("lease/grant", TTL=600)
+    watches = _watch(world, follower)
     ends = leader.machine.ip, follower.machine.ip
     cause = f"it is cut off from the leader {leader}"
     LINKS[ends].is_cut = LINKS[ends[::-1]].is_cut = True

@@ -98,7 +98,8 @@ async def _fill(client: Client, key_count: int, lease_id: int = 0) -> None:
 async def renewals_pass_a_large_delete_and_a_large_revocation(seed: int) -> World:
     product.slow_down_long_commands(slice_keys=5, slice_s=0.02)
     world, leader = await _start(seed, 3)
-    holders, client = Holders(world), Client(leader.client_url)
+    holders = Holders(world)
+    client = Client(leader.client_url)
     living = [await holders.hold([node]) for node in world.nodes]
     await call(client, "Lease/LeaseGrant", rpc.LeaseGrantRequest(ID=1000, TTL=1000))
     for method, request in {
@@ -121,7 +122,8 @@ async def a_renewal_fails_once_a_follower_has_acknowledged_the_revocation(seed: 
     product.slow_down_long_commands(slice_keys=5, slice_s=0.0)
     world, leader = await _start(seed, 3)
     follower = next(node for node in world.nodes if node is not leader)
-    holder, client = await Holders(world).grant(100), Client(follower.client_url)
+    holder = await Holders(world).grant(100)
+    client = Client(follower.client_url)
     await _fill(client, 1000)
     product.slow_down_long_commands(slice_s=0.02, machine=leader.machine)
     await call(client, "KV/DeleteRange", rpc.DeleteRangeRequest(key=b"big/", range_end=b"big0"))
@@ -136,7 +138,8 @@ async def a_renewal_fails_once_a_follower_has_acknowledged_the_revocation(seed: 
 async def a_lock_ends_on_time_behind_a_crowd_of_leases(seed: int) -> World:
     """Each revocation takes 1 ms, so these leases keep the member as busy as 100,000 real ones."""
     world, leader = await _start(seed, 1)
-    holders, client = Holders(world), Client(leader.client_url)
+    holders = Holders(world)
+    client = Client(leader.client_url)
     same_ttl = await holders.grant(2 * TTL_S)
     for _ in range(12):
         grant = rpc.LeaseGrantRequest(TTL=2 * TTL_S)

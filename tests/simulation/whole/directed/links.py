@@ -23,7 +23,8 @@ OVERHEAD = 1.1
 
 async def small_calls_pass_large_writes(seed: int) -> World:
     world, leader, followers = await _create(seed)
-    link, term = _narrow(world, 20 * MBIT), await _term_of(leader)
+    link = _narrow(world, 20 * MBIT)
+    term = await _term_of(leader)
     lease = (await leader.call("lease/grant", TTL=60))["ID"]
     writes = world.spawn(_write_values(leader, 3))
     await _expect_small_calls(writes, leader, followers, lease)
@@ -35,7 +36,8 @@ async def small_calls_pass_large_writes(seed: int) -> World:
 async def small_calls_pass_forwarded_writes(seed: int) -> World:
     world, leader, followers = await _create(seed)
     _narrow(world, 20 * MBIT)
-    term, lease = await _term_of(leader), (await leader.call("lease/grant", TTL=60))["ID"]
+    term = await _term_of(leader)
+    lease = (await leader.call("lease/grant", TTL=60))["ID"]
     writes = world.spawn(_write_values(followers[0], 2))
     await _expect_small_calls(writes, leader, followers, lease)
     await _expect_term(world, term)
@@ -83,7 +85,8 @@ async def a_leader_keeps_its_term_while_its_links_are_full_for_minutes(seed: int
 async def a_leader_keeps_its_term_on_full_links_of_128_kbit_s(seed: int) -> World:
     """This is the lowest rate that the manual promises. The clients write twice as much."""
     world, leader, _ = await _create(seed)
-    term, value = await _term_of(leader), b64encode(bytes(8000)).decode()
+    term = await _term_of(leader)
+    value = b64encode(bytes(8000)).decode()
     _narrow_member(world, leader, 16_000)
     for _ in range(480):
         world.spawn(leader.call("kv/put", key="eA==", value=value))
@@ -94,7 +97,8 @@ async def a_leader_keeps_its_term_on_full_links_of_128_kbit_s(seed: int) -> Worl
 
 async def _overload_links(seed: int, overload_s: float, value_bytes: int) -> World:
     world, leader, followers = await _create(seed)
-    term, value = await _term_of(leader), b64encode(bytes(value_bytes)).decode()
+    term = await _term_of(leader)
+    value = b64encode(bytes(value_bytes)).decode()
 
     async def overload() -> None:
         while True:
@@ -130,7 +134,8 @@ async def _catch_up(seed: int, rounds: int, bytes_per_s: int, snapshot_count: st
     await _write_values(leader, rounds)
     await world.write(8, [leader])
     await asyncio.sleep(2.0)
-    term, link = await _term_of(leader), LINKS[leader.machine.ip, late.machine.ip]
+    term = await _term_of(leader)
+    link = LINKS[leader.machine.ip, late.machine.ip]
     link.bytes_per_s = bytes_per_s
     late.start()
     await world.expect_service([late], "on a narrow link")

@@ -197,11 +197,13 @@ async def _acquire_again_before_a_late_release(seed: int, service: Service) -> W
     world, (leader, follower, other) = await _start(seed)
     if service is LOCK:
         await _acquire(LOCK, B, follower)
-        path, fields = "lock/unlock", {"key": _key(B)}
+        path = "lock/unlock"
+        fields = {"key": _key(B)}
     else:
         won = await follower.call("election/campaign", name="bQ==", lease=B)
         await follower.call("election/proclaim", leader=won["leader"], value="")
-        path, fields = "election/resign", {"leader": won["leader"]}
+        path = "election/resign"
+        fields = {"leader": won["leader"]}
     calls = {C: world.spawn(_acquire(service, C, leader))}
     await asyncio.sleep(0.5)
     async with _cut(world, follower, leader):
@@ -229,7 +231,8 @@ async def only_clients_that_resume_lose_their_watches(seed: int) -> World:
         "/etcdserverpb.Lease/LeaseKeepAlive": rpc.LeaseKeepAliveRequest(ID=A),
     }
     campaign = await leader.call("election/campaign", name="bQ==", lease=A)
-    plain, resuming = [], []
+    plain = []
+    resuming = []
     for streams, metadata in ((plain, ()), (resuming, GO), (resuming, [(b"hasleader", b"true")])):
         for path, request in requests.items():
             streams.append(stream := await client.open(path, metadata=metadata))

@@ -20,7 +20,8 @@ RACES = (*((0, count) for count in range(6)), (1, 0), (3, 0), (4, 0), (4, 1), (5
 
 
 async def a_late_proposal_replaces_no_password_and_different_ones_are_logged(seed: int) -> World:
-    world, split_count = World(seed, Mode.PLAIN, 3), 0
+    world = World(seed, Mode.PLAIN, 3)
+    split_count = 0
     async for race in _run_races(world):
         before = await _find_passwords(world, race.leader)
         await race.finish()
@@ -39,7 +40,8 @@ async def a_changed_password_survives_a_late_proposal_and_a_restart(seed: int) -
     world = World(seed, Mode.PLAIN, 3)
     async for race in _run_races(world):
         node = race.leader
-        old, user = await _find_passwords(world, node), {"password": CHANGED}
+        old = await _find_passwords(world, node)
+        user = {"password": CHANGED}
         v2 = ("/v2/auth/users/root", user | {"user": "root"}, REQUEST_S, "PUT", basic(old["v2"]))
         v3 = ("/v3/auth/user/changepw", user | {"name": "root"}, REQUEST_S, "POST")
         responses = [await node.send(*v2), await node.send(*v3, await node.log_in(old["v3"]))]
@@ -58,7 +60,9 @@ class _Race:
     """The leader begins, a follower continues until its links slow down, and the leader ends."""
 
     def __init__(self, world: World, ahead_count: int, prompt_count: int):
-        self._world, self._ahead_count, self._prompt_count = world, ahead_count, prompt_count
+        self._world = world
+        self._ahead_count = ahead_count
+        self._prompt_count = prompt_count
         self.leader = self.late = None
         self._counts: Counter[Node] = Counter()  # the proposals that each has begun
         self._slow_links = []

@@ -198,7 +198,8 @@ async def new_machines_replace_repaired_members_after_a_recovery(seed: int) -> W
     if not await operator.recover(world, survivor):
         fail("the recovery was rejected")
     await world.expect_service([survivor], "after the recovery")
-    began_s, new = KERNEL.now, [world.add_node() for _ in lost]
+    began_s = KERNEL.now
+    new = [world.add_node() for _ in lost]
     world.configure()
     for node in new:
         node.start()

@@ -53,7 +53,8 @@ async def a_sole_voter_stops_for_its_recovered_learner(seed: int) -> World:
     """The report of a removal counts even from a learner, or two clusters would serve."""
     world = World(seed, Mode.JOIN, 1)
     await create_cluster(world)
-    voter, standby = world.nodes[0], world.add_node()
+    voter = world.nodes[0]
+    standby = world.add_node()
     world.configure()
     standby.start()
     await world.expect_service(world.nodes, "with a standby")

@@ -22,7 +22,8 @@ async def _damage_last(seed: int, mode: Mode, size: int) -> tuple[World, Node, N
 
 
 async def _check_stays_out(world: World, helper: Node, node: Node) -> None:
-    log, members = node.files(r"\.segment$"), await world.list_members(helper)
+    log = node.files(r"\.segment$")
+    members = await world.list_members(helper)
     node.start()
     await asyncio.sleep(20)
     if node.process.exit_code != 0 or await world.list_members(helper) != members:

@@ -28,7 +28,8 @@ def _wait_for_sync(wait: Callable[[], None], sync_s: float) -> None:
 
 def _keep_writing(world: World, node: Node) -> asyncio.Event:
     """Begin five writes a second, until the first success sets the event."""
-    client, served = Client(node.client_url), asyncio.Event()
+    client = Client(node.client_url)
+    served = asyncio.Event()
 
     async def put() -> None:
         if await call(client, "KV/Put", rpc.PutRequest(key=b"key"), 7.0):

@@ -26,7 +26,8 @@ async def _start_ordered(seed: int, size: int) -> tuple[World, list[Node]]:
 
 async def _survive(world: World, *stalls: tuple[float, float, list[Node]]) -> World:
     """Each member has a holder that knows no other. A stall is (start, end, members)."""
-    holders, nodes = Holders(world), world.nodes
+    holders = Holders(world)
+    nodes = world.nodes
     living = [await holders.hold([node]) for node in nodes]
     dead = await holders.grant()
 
@@ -115,7 +116,8 @@ async def a_stalled_leader_in_a_minority_attracts_no_renewals(seed: int) -> Worl
         LINKS[ends].is_cut = LINKS[ends[::-1]].is_cut = True
     await asyncio.sleep(12.0)
     request = rpc.LeaseKeepAliveRequest(ID=holder.id).SerializeToString()
-    sent_s, path = KERNEL.now, "/etcdserverpb.Lease/LeaseKeepAlive"
+    sent_s = KERNEL.now
+    path = "/etcdserverpb.Lease/LeaseKeepAlive"
     await Client(follower.client_url).call(path, request, metadata=[(b"hasleader", b"true")])
     if KERNEL.now - sent_s > 1.0:
         fail("the renewal was not sent away at once")
@@ -131,7 +133,8 @@ async def a_put_is_applied_once_while_a_follower_stores_a_vote(seed: int) -> Wor
     voter.disk.is_stalled = True
     await leader.call("maintenance/transfer-leadership", targetID=status["header"]["member_id"])
     asyncio.get_running_loop().call_later(STALL_S, voter.disk.repair)
-    client, put = Client(voter.client_url), rpc.PutRequest(key=b"once").SerializeToString()
+    client = Client(voter.client_url)
+    put = rpc.PutRequest(key=b"once").SerializeToString()
     code = Code.DEADLINE_EXCEEDED
     while code == Code.DEADLINE_EXCEEDED:
         code = (await client.call("/etcdserverpb.KV/Put", put, timeout_s=60.0)).status.code

@@ -137,7 +137,8 @@ async def a_repair_keeps_a_voter_that_was_added_by_hand(seed: int) -> World:
     standby = world.add_node()
     world.configure()
     await create_cluster(world)
-    first, fourth = world.nodes[0], world.add_node()
+    first = world.nodes[0]
+    fourth = world.add_node()
     world.configure()
     await world.retry(
         lambda: first.call("cluster/member/add", peerURLs=[fourth.peer_url]), "add a voter"

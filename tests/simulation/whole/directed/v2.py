@@ -60,7 +60,8 @@ async def _interrupt(world: World, fault, victims: slice) -> set[str]:
 
 
 async def _survive(seed: int, fault, victims: slice = slice(None)) -> World:
-    world, living = await _start(seed), {f"/{number}" for number in range(KEY_COUNT)}
+    world = await _start(seed)
+    living = {f"/{number}" for number in range(KEY_COUNT)}
     left = await _interrupt(world, fault, victims)
     if living - left or "/once" in left:
         fail(f"{len(living & left)} of {KEY_COUNT} renewed keys are left, and {left - living}")

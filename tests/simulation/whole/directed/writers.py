@@ -54,7 +54,8 @@ async def _upload_together(seed: int, put: Callable[[Node, int], Awaitable[int]]
 
 
 async def _put_grpc(node: Node, size: int) -> int:
-    client, request = Client(node.client_url), rpc.PutRequest(key=b"x", value=bytes(size))
+    client = Client(node.client_url)
+    request = rpc.PutRequest(key=b"x", value=bytes(size))
     result = await client.call("/etcdserverpb.KV/Put", request.SerializeToString())
     await client.close()
     return 200 if result.status.is_ok else result.status.code

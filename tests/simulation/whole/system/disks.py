@@ -89,7 +89,8 @@ class OpenFile:
     def __init__(self, disk: Disk, path: str, handle: int | None):
         """A directory has no `handle`."""
         self.disk, self.path, self.handle, self.node = disk, path, handle, disk.find(path)
-        self.number, self._process = next(KERNEL.numbers), current_process()
+        self.number = next(KERNEL.numbers)
+        self._process = current_process()
         self._process.descriptors[self.number] = self
 
     def close(self) -> None:
@@ -105,7 +106,8 @@ class Flusher:
 
     def __init__(self):
         self._reader, self._writer = Socket.pair()
-        self.fileno, self.wait = self._reader.fileno, fsync
+        self.fileno = self._reader.fileno
+        self.wait = fsync
 
     def begin(self, handle: int) -> None:
         Thread(target=lambda: (fsync(handle), self._writer.send(b"."))).start()
@@ -144,7 +146,8 @@ def _exists(path) -> bool:
 
 
 def open_file(path, flags, _mode=0) -> int:
-    disk, path = _disk(), str(path)
+    disk = _disk()
+    path = str(path)
     if flags & os.O_EXCL or (flags & os.O_CREAT and not _exists(path)):
         return OpenFile(disk, path, disk.create(path)).number
     return OpenFile(disk, path, None if _is_directory(disk.find(path)) else disk.open(path)).number

@@ -101,8 +101,10 @@ def replace_clocks_and_threads() -> None:
     time.sleep = KERNEL.sleep
     os.urandom = random._urandom = KERNEL.random.randbytes
     bcrypt.gensalt = _make_salt
-    threading.Thread, threading.Lock = threads.Thread, threads.Lock
-    threading.Condition, queue.SimpleQueue = threads.Condition, threads.SimpleQueue
+    threading.Thread = threads.Thread
+    threading.Lock = threads.Lock
+    threading.Condition = threads.Condition
+    queue.SimpleQueue = threads.SimpleQueue
 
 
 def replace_the_rest(seed: int) -> None:
@@ -113,7 +115,8 @@ def replace_the_rest(seed: int) -> None:
     random.Random.seed = lambda self, a=None, *_: seed_generator(
         self, KERNEL.random.getrandbits(64) if a is None else a
     )
-    socket.socket, socket.socketpair = Socket, Socket.pair
+    socket.socket = Socket
+    socket.socketpair = Socket.pair
     uvloop.new_event_loop = asyncio.events.new_event_loop = Loop
     for name, function in disks.FUNCTIONS.items():
         setattr(os, name, _when_simulated(function, getattr(os, name)))

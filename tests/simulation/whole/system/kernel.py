@@ -71,7 +71,8 @@ class Kernel:
         if timeout_s is not None:
             self.wake(self.thread, timeout_s)
         # Python keeps these for each real thread.
-        loop, hooks = asyncio._get_running_loop(), sys.get_asyncgen_hooks()
+        loop = asyncio._get_running_loop()
+        hooks = sys.get_asyncgen_hooks()
         if task := loop and asyncio.current_task(loop):  # per thread since Python 3.14
             asyncio._leave_task(loop, task)
         asyncio._set_running_loop(None)
@@ -163,7 +164,8 @@ class Process:
         self.held = self.held or []
 
     def resume(self) -> None:
-        held, self.held = self.held or [], None
+        held = self.held or []
+        self.held = None
         for thread in held:
             KERNEL.wake(thread)
 

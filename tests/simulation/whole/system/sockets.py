@@ -21,10 +21,15 @@ DELAY_S = 2e-4
 #: How often the data that a link holds back is sent again.
 RETRANSMIT_S = 0.2
 
-SYN, ACCEPTED, FIN, RESET = "syn", "accepted", "fin", "reset"
+SYN = "syn"
+ACCEPTED = "accepted"
+FIN = "fin"
+RESET = "reset"
 #: Linux's number for TCP_INFO, and its values of `tcpi_state`.
 _TCP_INFO = 11
-_ESTABLISHED, _CLOSE, _CLOSE_WAIT = 1, 7, 8
+_ESTABLISHED = 1
+_CLOSE = 7
+_CLOSE_WAIT = 8
 
 
 class Link:
@@ -62,7 +67,8 @@ class Link:
             self._senders.popleft()
             if not sender.unsent:
                 continue
-            segment, took_s = sender.unsent.popleft(), 0.0
+            segment = sender.unsent.popleft()
+            took_s = 0.0
             if self.bytes_per_s and isinstance(segment, bytes):
                 if len(segment) > SEGMENT_BYTES:
                     sender.unsent.appendleft(segment[SEGMENT_BYTES:])
@@ -95,7 +101,9 @@ class Socket:
     """Stands in for a non-blocking `socket.socket`."""
 
     def __init__(self, family=socket.AF_INET, type=socket.SOCK_STREAM, proto=0, *, process=None):
-        self.family, self.type, self.proto = family, type, proto
+        self.family = family
+        self.type = type
+        self.proto = proto
         self.process = process or current_process()
         self.machine: Machine = self.process.machine
         self._number = next(KERNEL.numbers)
@@ -114,8 +122,10 @@ class Socket:
 
     @classmethod
     def pair(cls, *_) -> tuple["Socket", "Socket"]:
-        one, other = cls(socket.AF_UNIX), cls(socket.AF_UNIX)
-        one._peer, other._peer = other, one
+        one = cls(socket.AF_UNIX)
+        other = cls(socket.AF_UNIX)
+        one._peer = other
+        other._peer = one
         one._is_connected = other._is_connected = True
         return one, other
 
@@ -318,7 +328,9 @@ class Selector(selectors.SelectSelector):
 
     def _watch(self, key) -> None:
         watched = self._process.descriptors[key.fd]
-        watched.selector, self._keys[watched], self._changed[watched] = self, key, None
+        watched.selector = self
+        self._keys[watched] = key
+        self._changed[watched] = None
 
     def notify(self, changed: Socket) -> None:
         self._changed[changed] = None

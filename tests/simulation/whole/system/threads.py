@@ -103,8 +103,10 @@ class SimpleQueue:
 
 class Thread:
     def __init__(self, *, target, name="", args=(), daemon=None):
-        self.name, self.daemon = name, daemon
-        self._target, self._args = target, args
+        self.name = name
+        self.daemon = daemon
+        self._target = target
+        self._args = args
         self._ended = threading.Event()
         self._number = next(KERNEL.numbers)
 
