@@ -117,9 +117,9 @@ class Condition:
             self.report(part, reason)
 
     def _update(self) -> None:
-        ranked = sorted(self._parts.values(), key=lambda one: _RANKS[one.state])
+        ranked = sorted(self._parts.values(), key=lambda reason: _RANKS[reason.state])
         current, after = [*ranked, SERVING, SERVING][:2]
-        self._is_open = not any(one.state in _CLOSED for one in ranked)
+        self._is_open = not any(reason.state in _CLOSED for reason in ranked)
         if current.state is State.STARTING and after.problem:  # which is why the start lasts
             current = Reason(State.STARTING, f"{current.cause}: {after.cause}", after.remedy)
         if current != self.current:

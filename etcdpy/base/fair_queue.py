@@ -158,8 +158,10 @@ class FairQueue(Generic[_T]):
     def list_waits(self) -> list[Wait]:
         """Return the clients that wait, for monitoring."""
         now_s = monotonic()
-        waiting = (one for one in self._all.parts.values() if one.count)
-        return [Wait(one.key, one.count, now_s - _find_first_arrival_s(one)) for one in waiting]
+        waiting = (share for share in self._all.parts.values() if share.count)
+        return [
+            Wait(share.key, share.count, now_s - _find_first_arrival_s(share)) for share in waiting
+        ]
 
     def _count(self, of_client: _Share[_T], of_connection: _Share[_T], change: int) -> None:
         self._all.count += change

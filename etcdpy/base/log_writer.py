@@ -69,14 +69,14 @@ class Backlog:
 
     def take(self, bytes_max: int = BATCH_BYTES) -> Batch:
         """Remove and return the oldest pieces, stopping once they reach `bytes_max`."""
-        taken: list[bytes] = []
+        pieces: list[bytes] = []
         with self._lock:
             while self._pieces and bytes_max > 0:
                 piece = self._pieces.popleft()
                 self._size_bytes -= len(piece)
                 bytes_max -= len(piece)
-                taken.append(piece)
-            return Batch(taken, self.dropped_count)
+                pieces.append(piece)
+            return Batch(pieces, self.dropped_count)
 
     def drop(self, count: int) -> None:
         """Count dequeued pieces that could not be written as dropped."""

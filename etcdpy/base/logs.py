@@ -288,7 +288,7 @@ def _streams() -> set[TextIO]:
 
 
 def _handlers() -> list[LogHandler]:
-    return [h for h in logging.getLogger().handlers if isinstance(h, LogHandler)]
+    return [handler for handler in logging.getLogger().handlers if isinstance(handler, LogHandler)]
 
 
 def fields(event: str = "", **values: object) -> dict[str, object]:

@@ -176,8 +176,8 @@ def read_hosts() -> list[tuple[str, str]]:
 def _query_addresses(name: str) -> list[str]:
     # Unlike Go, the C library does not find a name with a trailing dot in the hosts file.
     hosts = read_hosts() if name.endswith(".") else []
-    if listed := [ip for ip, each in hosts if f"{each}.".lower() == name.lower()]:
+    if listed := [ip for ip, host in hosts if f"{host}.".lower() == name.lower()]:
         return listed
     # Passing bytes avoids importing the IDNA codec.
-    found: list[Any] = socket.getaddrinfo(name.encode(), None, type=socket.SOCK_STREAM)
-    return [f"{at[0]}%{at[3]}" if at[3:] and at[3] else at[0] for *_, at in found]
+    address_infos: list[Any] = socket.getaddrinfo(name.encode(), None, type=socket.SOCK_STREAM)
+    return [f"{at[0]}%{at[3]}" if at[3:] and at[3] else at[0] for *_, at in address_infos]

@@ -73,7 +73,8 @@ def merge_problems(problems: Iterable[Problem]) -> list[Problem]:
         groups.setdefault(problem.name, []).append(problem)
     return [
         group[0]._replace(
-            cause=_join(one.cause for one in group), remedy=_join(one.remedy for one in group)
+            cause=_join(problem.cause for problem in group),
+            remedy=_join(problem.remedy for problem in group),
         )
         for group in groups.values()
     ]

@@ -20,8 +20,8 @@ class Release(NamedTuple):
 
 def parse_release(text: str) -> Release | None:
     """Parse a version number, or return None if `text` is not one."""
-    found = _RELEASE.fullmatch(text)
-    return None if found is None else Release(int(found[1]), int(found[2]), int(found[3] or 0))
+    match = _RELEASE.fullmatch(text)
+    return None if match is None else Release(int(match[1]), int(match[2]), int(match[3] or 0))
 
 
 def without_patch(version: str) -> str:

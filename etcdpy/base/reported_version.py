@@ -27,10 +27,10 @@ class ReportedVersion:
 
     def __init__(self, text: str = ETCD_VERSION) -> None:
         """Raises: ValueError if `text` is not a version of etcd 3."""
-        found = _FORMAT.fullmatch(text)
-        if found is None:
+        match = _FORMAT.fullmatch(text)
+        if match is None:
             raise ValueError("expected a version of etcd 3 with three numbers, such as 3.5.30")
-        minor = int(found[1])
+        minor = int(match[1])
         self.text = text
         self.line = f"3.{minor}.0"
         self.has_3_5 = minor >= 5

@@ -77,8 +77,8 @@ async def lookup_srv(service: str, domain: str) -> list[Record]:
     except (dns_exception.DNSException, OSError, UnicodeError) as error:
         raise _lookup_error(name, client, describe_error(error)) from error
     assert response.rrset is not None  # or NoAnswer would have been raised
-    found: list[Any] = response.rrset.processing_order()
-    return [Record(r.target.to_text(), r.port, r.priority, r.weight) for r in found]
+    records: list[Any] = response.rrset.processing_order()
+    return [Record(srv.target.to_text(), srv.port, srv.priority, srv.weight) for srv in records]
 
 
 async def lookup_host(host: str) -> list[str]:
@@ -96,7 +96,7 @@ async def lookup_host(host: str) -> list[str]:
         async with asyncio.timeout(LOOKUP_TIMEOUT_S):
             # Names in `/etc/hosts` have no trailing dot.
             name = host.removesuffix(".")
-            found = await loop.getaddrinfo(name, None, type=socket.SOCK_STREAM)
+            address_infos = await loop.getaddrinfo(name, None, type=socket.SOCK_STREAM)
     except TimeoutError as error:
         raise _lookup_error(host, _system_resolver(), "i/o timeout") from error
     except socket.gaierror as error:
@@ -104,7 +104,7 @@ async def lookup_host(host: str) -> list[str]:
         raise _lookup_error(host, _system_resolver(), reason) from error
     except (OSError, UnicodeError) as error:
         raise _lookup_error(host, _system_resolver(), _NO_SUCH_HOST) from error
-    addresses = dict.fromkeys(str(address[4][0]) for address in found)
+    addresses = dict.fromkeys(str(address[4][0]) for address in address_infos)
     return sorted(addresses, key=lambda address: ":" in address)
 
 

@@ -65,11 +65,14 @@ class _Decoder:
         return fields
 
     def tree(self, fields: list[tuple[int, int | bytes]], depth: int) -> dict[object, object]:
-        found: dict[int, list[object]] = {}
+        values_by_number: dict[int, list[object]] = {}
         for number, value in fields:
-            item = self._guess(value, depth) if isinstance(value, bytes) else value
-            found.setdefault(number, []).append(item)
-        return {number: items if len(items) > 1 else items[0] for number, items in found.items()}
+            decoded = self._guess(value, depth) if isinstance(value, bytes) else value
+            values_by_number.setdefault(number, []).append(decoded)
+        return {
+            number: values if len(values) > 1 else values[0]
+            for number, values in values_by_number.items()
+        }
 
     def _guess(self, data: bytes, depth: int) -> object:
         text = _maybe_text(data)

@@ -127,12 +127,12 @@ class TxnRequest(V3Request):
             length_delimited(tags.TXN_REQUEST_COMPARE, compare.encode()) for compare in self.compare
         ]
         parts += [
-            length_delimited(tags.TXN_REQUEST_SUCCESS, _encode_operation(one))
-            for one in self.success
+            length_delimited(tags.TXN_REQUEST_SUCCESS, _encode_operation(operation))
+            for operation in self.success
         ]
         parts += [
-            length_delimited(tags.TXN_REQUEST_FAILURE, _encode_operation(one))
-            for one in self.failure
+            length_delimited(tags.TXN_REQUEST_FAILURE, _encode_operation(operation))
+            for operation in self.failure
         ]
         return b"".join(parts)
 

@@ -206,11 +206,11 @@ class Storage:
 
     def _read(self, wanted_range: ReadRange, bytes_max: int) -> list[Entry]:
         try:
-            found = read_entries_in(self._files, wanted_range)
+            entries = read_entries_in(self._files, wanted_range)
         except FatalError as error:
             self._read_failure = error
             raise
-        return prefix_within(found, 0, len(found), bytes_max)
+        return prefix_within(entries, 0, len(entries), bytes_max)
 
     def take_read_failure(self) -> FatalError | None:
         """Return and clear the last error from reading entries from disk.
@@ -259,7 +259,11 @@ class Storage:
         """Return why the newest snapshot or the log after it cannot be opened. Blocking."""
         meta = self._snapshot_meta
         segments = self._wal.segments[:]
-        paths = [a.path for a, b in pairwise(segments) if b.header.last_index > meta.index]
+        paths = [
+            segment.path
+            for segment, following in pairwise(segments)
+            if following.header.last_index > meta.index
+        ]
         paths += [segments[-1].path, *([self.snapshots.path_of(meta)] if meta.index else [])]
         try:
             for path in paths:
@@ -275,8 +279,14 @@ class Storage:
         """Return the WAL's segments, each with the offset at which its durable frames end."""
         sequence, offset = self._wal.durable_end  # first, because the writer may rotate meanwhile
         segments = self._wal.segments[:]
-        ends = {sequence: offset} | {s.header.sequence - 1: s.header.previous.end for s in segments}
-        return [(s, ends[s.header.sequence]) for s in segments if s.header.sequence in ends]
+        ends = {sequence: offset} | {
+            segment.header.sequence - 1: segment.header.previous.end for segment in segments
+        }
+        return [
+            (segment, ends[segment.header.sequence])
+            for segment in segments
+            if segment.header.sequence in ends
+        ]
 
     def bytes_after(self, index: int) -> int:
         """Return the approximate size in bytes of the log after `index`.

@@ -96,13 +96,13 @@ class ChildMembers:
         try:
             level = logging.getLogger("etcdpy").getEffectiveLevel()
             self.call(logging.basicConfig, level=level)
-            found = self._call_child(_Child.start, size, certificates, dict(settings))
+            descriptions = self._call_child(_Child.start, size, certificates, dict(settings))
         except BaseException:
             posix.kill(self._pid, signal.SIGTERM)
             self._end()
             raise
         self.servers: tuple[Server, ...] = tuple(
-            _ChildServer(self, index, one) for index, one in enumerate(found)
+            _ChildServer(self, index, description) for index, description in enumerate(descriptions)
         )
 
     def call(self, function: Callable[_P, _T], /, *args: _P.args, **kwargs: _P.kwargs) -> _T:
@@ -209,8 +209,8 @@ class _Child:
     ) -> list[_Description]:
         self.members = LocalMembers(size, certificates, settings)
         return [
-            _Description(one.name, one.client_url, one.peer_url, str(one.data_dir))
-            for one in self.members.servers
+            _Description(server.name, server.client_url, server.peer_url, str(server.data_dir))
+            for server in self.members.servers
         ]
 
     def tls_options_for(self, user: str) -> dict[str, Any]:

@@ -25,7 +25,9 @@ class Clients:
         """
         clients: list[Client | AsyncClient] = [*self.blocking, *self.asynchronous]
         # Listed first, because `advance` cannot return a lease that is granted after it.
-        known = [(one, lease) for one in clients for lease in _keeper_of(one).known_leases()]
+        known = [
+            (client, lease) for client in clients for lease in _keeper_of(client).known_leases()
+        ]
         remaining = advance()
         for client, lease in known:
             if lease.id not in remaining:

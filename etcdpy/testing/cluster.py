@@ -104,8 +104,8 @@ class EtcdCluster(Deployment):
         """
         self._call(control.restart, self._check(member), wait=False)
         if member in (quorum := self._find_quorum()):
-            for each in quorum:  # also those that were restarted before there was a quorum
-                each.start(timeout=_LEADER_TIMEOUT_S)
+            for voter in quorum:  # also those that were restarted before there was a quorum
+                voter.start(timeout=_LEADER_TIMEOUT_S)
 
     def pause(self, member: Server) -> None:
         """Freeze a member, like SIGSTOP: its connections stay open, but it does not respond."""
@@ -195,9 +195,15 @@ class EtcdCluster(Deployment):
 
     def _find_quorum(self) -> list[Server]:
         """Return the majority of voters that run and can reach each other, or an empty list."""
-        self._repairing = {one for one in self._repairing if not self._status(one).is_voter}
+        self._repairing = {
+            member for member in self._repairing if not self._status(member).is_voter
+        }
         for group in self._groups or [list(self.members)]:
-            active = [one for one in group if self._is_active(one) and one not in self._repairing]
+            active = [
+                member
+                for member in group
+                if self._is_active(member) and member not in self._repairing
+            ]
             if len(active) >= self._count_majority():
                 return active
         return []

@@ -77,8 +77,10 @@ class Deployment:
         with ExitStack() as cleanup:
             cleanup.callback(members.stop)
             if self._users.has_authentication:
-                with Client(members.servers[0].client_url, **members.tls_options_for(ROOT)) as one:
-                    self._users.create(one)
+                with Client(
+                    members.servers[0].client_url, **members.tls_options_for(ROOT)
+                ) as client:
+                    self._users.create(client)
             cleanup.pop_all()
         self._members = members
 

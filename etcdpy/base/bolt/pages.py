@@ -26,7 +26,7 @@ ITEM_BYTES: Final = 16
 
 def checksum_of(data: bytes) -> int:
     """Return the FNV-1a checksum of a meta page's body."""
-    found = 0xCBF29CE484222325
+    checksum = 0xCBF29CE484222325
     for byte in data:
-        found = (found ^ byte) * 0x100000001B3 % 2**64
-    return found
+        checksum = (checksum ^ byte) * 0x100000001B3 % 2**64
+    return checksum

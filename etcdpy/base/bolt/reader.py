@@ -91,10 +91,10 @@ class BoltFile:
         page = self._read(offset, self._page_bytes) if depth <= _DEPTH_MAX else b""
         if len(page) < PAGE.size:
             raise ValueError(f"invalid page at offset {offset}")
-        found, flags, _, overflow = PAGE.unpack_from(page)
+        stored_number, flags, _, overflow = PAGE.unpack_from(page)
         if flags not in (LEAF, BRANCH):
             raise ValueError(f"the page at offset {offset} is neither a branch nor a leaf")
-        if found != number or offset + overflow * self._page_bytes >= self._file_bytes:
+        if stored_number != number or offset + overflow * self._page_bytes >= self._file_bytes:
             raise ValueError(f"the page at offset {offset} is truncated or misplaced")
         if overflow:
             page = self._read(offset, (1 + overflow) * self._page_bytes)

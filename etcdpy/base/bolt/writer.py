@@ -59,8 +59,8 @@ def measure(
     writer = _Writer()
     known = sizes or {}
     for name in sorted(buckets):
-        found = known[name] if name in known else _sizes_of(buckets[name]())
-        for _ in writer.measure_bucket(name, found):
+        bucket_sizes = known[name] if name in known else _sizes_of(buckets[name]())
+        for _ in writer.measure_bucket(name, bucket_sizes):
             yield
     for _ in writer.write_root():
         yield

@@ -42,8 +42,8 @@ def reason_of(error: OSError) -> str:
     if error.errno and type(error).__module__ == "builtins":
         return os.strerror(error.errno).lower()
     text = error.strerror or str(error)
-    if found := _NUMBER_IN_TEXT.search(text):
-        return os.strerror(int(found[1])).lower()
+    if match := _NUMBER_IN_TEXT.search(text):
+        return os.strerror(int(match[1])).lower()
     reason = _SSL_DETAILS.sub("", text).lower()
     if _SSL_CONFIG_ERROR.match(text) and (path := os.environ.get("OPENSSL_CONF")):
         return f"{reason}: OpenSSL cannot use OPENSSL_CONF={path}; unset it or correct the file"

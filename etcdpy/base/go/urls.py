@@ -145,8 +145,8 @@ def _split_body(text: str) -> tuple[Url, str]:
         raise ValueError("net/url: invalid control character in URL")
     if text.startswith(":"):
         raise ValueError("missing protocol scheme")
-    found = _SCHEME.fullmatch(text)
-    scheme, rest = (found[1].lower(), found[2]) if found else ("", text)
+    match = _SCHEME.fullmatch(text)
+    scheme, rest = (match[1].lower(), match[2]) if match else ("", text)
     rest, has_query, query_text = rest.partition("?")
     query = query_text if has_query else None
     userinfo = None

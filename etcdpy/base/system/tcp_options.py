@@ -88,8 +88,8 @@ def count_unacknowledged(connection: socket.socket) -> int:
     with suppress(OSError, ValueError):  # the socket may be closed
         if sys.platform == "darwin":
             return connection.getsockopt(socket.SOL_SOCKET, _MACOS_SO_NWRITE)
-        found = fcntl.ioctl(connection.fileno(), termios.TIOCOUTQ, bytes(4))
-        return int.from_bytes(found, sys.byteorder)
+        packed_count = fcntl.ioctl(connection.fileno(), termios.TIOCOUTQ, bytes(4))
+        return int.from_bytes(packed_count, sys.byteorder)
     return 0
 
 

@@ -39,7 +39,7 @@ class _Watchdog:
     def run(self) -> None:
         while True:
             overdue_s = time.monotonic() - _PATIENCE * self.interval_s
-            is_late = any(one < overdue_s for one in self.turned_s.copy().values())
+            is_late = any(turned_s < overdue_s for turned_s in self.turned_s.copy().values())
             if not is_late or _is_waiting_for_disk():
                 send_to_systemd(b"WATCHDOG=1")
             time.sleep(self.interval_s)

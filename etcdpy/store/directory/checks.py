@@ -143,13 +143,13 @@ def reject_other_layout(files: Files, layout: Layout, store: Format) -> None:
     others = default.member_directories if is_legacy else default.legacy_directories
     patterns = (SEGMENT, SNAPSHOT)
     for other, own, pattern in zip(others, layout.directories(store), patterns, strict=True):
-        found = _find(files, other, pattern)
+        paths = _find(files, other, pattern)
         # A link may show the store's own directory under the other name.
-        if found and realpath(other) != realpath(own):
+        if paths and realpath(other) != realpath(own):
             member_path = join(layout.path, MEMBER_NAME)
             legacy_paths = " and ".join(default.legacy_directories)
             raise ConfigError(
-                f"{layout.path} holds two stores ({found[0]} is not part of the one in {own}):"
+                f"{layout.path} holds two stores ({paths[0]} is not part of the one in {own}):"
                 f" nothing was changed; move away either {member_path}, or {legacy_paths}"
             )
 

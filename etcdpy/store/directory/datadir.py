@@ -146,7 +146,9 @@ class DataDir:
                     data_dir._open_store(store, is_read_only=is_read_only)
                 else:
                     data_dir._open_fresh(names, is_for_restore=is_for_restore)
-            data_dir.unknown_files = tuple(n for n in names if not data_dir.owns(join(path, n)))
+            data_dir.unknown_files = tuple(
+                name for name in names if not data_dir.owns(join(path, name))
+            )
         except BaseException:
             data_dir.close()
             raise
@@ -188,7 +190,7 @@ class DataDir:
             return True
         ours = [join(self.path, name) for name in _OUR_NAMES]
         ours += (self.path, self.wal_path, self.snapshots_path)
-        return any(f"{one}/".startswith(f"{path}/") for one in ours)
+        return any(f"{own_path}/".startswith(f"{path}/") for own_path in ours)
 
     def with_current_paths(self, text: str) -> str:
         """Return a message with the current paths of files that have moved since the start."""
@@ -315,22 +317,26 @@ class DataDir:
         """Return the complete store in the directory, which holds `names`, if there is one."""
         files = self._files
         layout = self.layout
-        found, store, self.patches = read_descriptions(files, self.path, names)
-        self._found = found
-        if store is not None and found != store._replace(state=MOVING):
+        format_file, store, self.patches = read_descriptions(files, self.path, names)
+        self._found = format_file
+        if store is not None and format_file != store._replace(state=MOVING):
             return store
-        if found is not None and found.state == MOVING:
+        if format_file is not None and format_file.state == MOVING:
             if is_read_only:
                 raise ConfigError(
                     f"the upgrade of {self.path} to format {V3_ENGINE} was interrupted: start and"
                     " stop the member once to finish it"
                 )
             if layout.wal_dir:  # a wrong flag must not leave the default log behind
-                check_log(files, layout, found)
-            self._found = move.resume(files, layout, found)
+                check_log(files, layout, format_file)
+            self._found = move.resume(files, layout, format_file)
             return self._found
-        is_legacy = found is not None and found.state == READY and found.version < V3_ENGINE
-        return found if is_legacy else None
+        is_legacy = (
+            format_file is not None
+            and format_file.state == READY
+            and format_file.version < V3_ENGINE
+        )
+        return format_file if is_legacy else None
 
     def _open_store(self, store: Format, *, is_read_only: bool) -> None:
         files = self._files
@@ -358,8 +364,8 @@ class DataDir:
             record_volume(files, self.path)
 
     def _open_fresh(self, names: list[str], *, is_for_restore: bool) -> None:
-        found = self._found
-        is_marked = found is not None and found.state == INCOMPLETE
+        format_file = self._found
+        is_marked = format_file is not None and format_file.state == INCOMPLETE
         self.is_incomplete = is_marked or INCOMPLETE_NAME in names
         if self.is_incomplete and not is_for_restore:
             raise ConfigError(
@@ -367,10 +373,10 @@ class DataDir:
                 f"backup into it did not finish; run the restore again (or the import), or remove "
                 f"the directory"
             )
-        if found is not None and found.state == READY:
+        if format_file is not None and format_file.state == READY:
             reject_unmounted(self._files, self.path, names)
             self.was_reset = True
-        check_fresh(self._files, self.layout, found)
+        check_fresh(self._files, self.layout, format_file)
         self._store = Format(CREATING, self._files.random_bytes(_ID_BYTES), LEVEL_V2)
 
     def _plan_format(self, version: int) -> None:

@@ -32,8 +32,8 @@ def find_member_file(files: Files, path: str) -> str:
     Raises: FatalError on a disk error.
     """
     for folder, pattern in _MEMBER_FILES.items():
-        if found := _find(files, join(path, folder), pattern):
-            return join(folder, found)
+        if name := _find(files, join(path, folder), pattern):
+            return join(folder, name)
     return ""
 
 

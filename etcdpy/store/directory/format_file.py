@@ -83,10 +83,10 @@ def read_format(files: Files, path: str) -> Format:
             )
         if not has_crc and content.keys() - _KEYS:  # the name of the checksum is damaged
             raise damage
-        found = Format(content["state"], bytes.fromhex(content["id"]), version)
-        if version >= V3_ENGINE and found.state in (CREATING, INCOMPLETE, MOVING, READY):
+        store = Format(content["state"], bytes.fromhex(content["id"]), version)
+        if version >= V3_ENGINE and store.state in (CREATING, INCOMPLETE, MOVING, READY):
             outside = tuple(map(str, content["outside"]))
-            return found._replace(outside=outside, moved_from=int(content["moved_from"]))
-        if found.state in (CREATING, INCOMPLETE, READY):
-            return found
+            return store._replace(outside=outside, moved_from=int(content["moved_from"]))
+        if store.state in (CREATING, INCOMPLETE, READY):
+            return store
     raise damage

@@ -70,8 +70,8 @@ class Reserves:
         for directory in self._directories:
             with suppress(FileNotFoundError, NotADirectoryError):
                 if os.stat(directory).st_dev == device:
-                    found = os.statvfs(directory)
-                    sizes = found.f_blocks * found.f_frsize, found.f_bavail * found.f_frsize
+                    status = os.statvfs(directory)
+                    sizes = status.f_blocks * status.f_frsize, status.f_bavail * status.f_frsize
                     return Volume(directory, *sizes, _size_of(directory))
         return None
 
@@ -92,8 +92,8 @@ class Reserves:
         """Empty a reserve that has no blocks, as after a copy of the directory. Raises: OSError."""
         path = join(directory, RESERVE_NAME)
         with self._lock, suppress(FileNotFoundError):
-            found = os.stat(path)
-            if found.st_blocks * 512 < found.st_size:
+            status = os.stat(path)
+            if status.st_blocks * 512 < status.st_size:
                 os.truncate(path, 0)
 
     def _step_towards(self, handle: int, size_bytes: int) -> bool:

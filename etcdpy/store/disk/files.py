@@ -202,8 +202,8 @@ class OsFiles:
         os.rename(source, target)
 
     def can_move(self, source: str, target: str) -> bool:
-        found = os.lstat(source)
-        if stat.S_ISLNK(found.st_mode) or found.st_dev != os.stat(target).st_dev:
+        status = os.lstat(source)
+        if stat.S_ISLNK(status.st_mode) or status.st_dev != os.stat(target).st_dev:
             return False
         # Two bind mounts of one file system have the same device number. Linux compares the mounts
         # before it looks for the file, so renaming a missing file reveals them and changes nothing.
@@ -237,8 +237,8 @@ class OsFiles:
         return handle
 
     def available_bytes(self, path: str) -> int:
-        found = os.statvfs(path)
-        return found.f_bavail * found.f_frsize
+        status = os.statvfs(path)
+        return status.f_bavail * status.f_frsize
 
     def random_bytes(self, count: int) -> bytes:
         return os.urandom(count)

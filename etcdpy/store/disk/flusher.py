@@ -83,10 +83,10 @@ class KernelFlusher:
 
     def end(self) -> None:
         os.read(self._event_fd, _COUNTER_BYTES)
-        found = self._checked(
+        event_count = self._checked(
             self._get_events, self._context, self._one, self._one, self._event, None
         )
-        assert found == 1
+        assert event_count == 1
         result: int = _EVENT.unpack(self._event)[2]
         if result < 0:
             raise OSError(-result, os.strerror(-result))

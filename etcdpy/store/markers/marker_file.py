@@ -36,8 +36,8 @@ def find_marker(data_dir: DataDir, name: str, parse: Callable[[Any], _T], damage
     if basename(path) not in names:
         return None
     try:
-        found = json.loads(read_whole(files, path))
-        return parse(found) if found["store_id"] == data_dir.store_id.hex() else None
+        fields = json.loads(read_whole(files, path))
+        return parse(fields) if fields["store_id"] == data_dir.store_id.hex() else None
     except (ValueError, TypeError, LookupError, OverflowError):
         return damaged  # a marker is written atomically, so there was one
 

@@ -87,15 +87,19 @@ def withdraw(files: Files, request: RecoverRequest) -> None:
 
 def find_requests(files: Files, path: str) -> list[RecoverRequest]:
     """Return the requests in a data directory."""
-    found = filter(None, map(RECOVER_FILE.fullmatch, files.list_names(path)))
-    return [RecoverRequest(path, one[1], Step(one[2])) for one in found if one[2] in tuple(Step)]
+    matches = filter(None, map(RECOVER_FILE.fullmatch, files.list_names(path)))
+    return [
+        RecoverRequest(path, match[1], Step(match[2]))
+        for match in matches
+        if match[2] in tuple(Step)
+    ]
 
 
 def respond(files: Files, request: RecoverRequest, reply: Reply) -> None:
     """Write the reply to a request, and remove those that killed commands have left behind."""
     try:
         for name in files.list_names(request.path):
-            if (found := RECOVER_FILE.fullmatch(name)) and found[2] not in tuple(Step):
+            if (match := RECOVER_FILE.fullmatch(name)) and match[2] not in tuple(Step):
                 _remove(files, join(request.path, name))
         write_whole(files, request.path_of(_REPLY), json.dumps(reply).encode())
     finally:

@@ -40,10 +40,10 @@ class ScrubPosition(NamedTuple):
 def read_position(data_dir: DataDir) -> ScrubPosition:
     """Return the recorded position, or the initial one. Blocking."""
     with suppress(FatalError, ValueError, TypeError, LookupError, OverflowError):
-        found = json.loads(read_whole(data_dir.files, join(data_dir.path, SCRUB_NAME)))
-        if found["store_id"] == data_dir.store_id.hex():
-            below = None if found["below"] is None else int(found["below"])
-            return ScrubPosition(int(found["completed_s"]), Stage(found["stage"]), below)
+        fields = json.loads(read_whole(data_dir.files, join(data_dir.path, SCRUB_NAME)))
+        if fields["store_id"] == data_dir.store_id.hex():
+            below = None if fields["below"] is None else int(fields["below"])
+            return ScrubPosition(int(fields["completed_s"]), Stage(fields["stage"]), below)
     return ScrubPosition()
 
 

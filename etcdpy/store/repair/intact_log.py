@@ -129,11 +129,11 @@ def _resume(
     first: tuple[int, int] | None = None  # the frame's offset, and the index before its entries
     hard_state: HardStateTuple | None = None
     for frame in frames(data, rest.header.salt, rest.header_end):
-        found, before = _summarize(data, frame)
+        frame_state, before = _summarize(data, frame)
         if first is None and before is not None:
             first = (frame.offset, before)
-        if found is not None:
-            hard_state = found if first is None else _NO_HARD_STATE
+        if frame_state is not None:
+            hard_state = frame_state if first is None else _NO_HARD_STATE
     if hard_state is None and following is not None:
         hard_state = following.hard_state
     if first is None or hard_state is None:

@@ -33,9 +33,9 @@ class KeptLog:
         self._log = log = replay(files, self._scan.segments, -1, 0)  # this floor precedes all
         self.snapshots = Snapshots(files, data_dir.snapshots_path, data_dir.store_id)
         self.metadata = self._scan.segments[-1].header.metadata
-        for found in self.snapshots.listing().snapshots:
-            if not found.is_received and found.index > log.end.index:
-                raise DamagedStoreError(f"the log ends before snapshot {found.path}")
+        for snapshot in self.snapshots.listing().snapshots:
+            if not snapshot.is_received and snapshot.index > log.end.index:
+                raise DamagedStoreError(f"the log ends before snapshot {snapshot.path}")
         first = log.spans.compacted_index
         if log.spans.term(first) == UNKNOWN_TERM:
             first += 1
@@ -69,7 +69,7 @@ class KeptLog:
         """
         listing = self.snapshots.listing()
         received = self.snapshots.path_of(meta, is_received=True)
-        others = [found for found in listing.snapshots if found.path != received]
+        others = [snapshot for snapshot in listing.snapshots if snapshot.path != received]
         reason = f"a peer's snapshot at index {meta.index} has replaced it"
         findings = self.snapshots.clean_up(listing.leftovers, dict.fromkeys(others, reason))
         if not self._log.joins(meta.index, meta.term):

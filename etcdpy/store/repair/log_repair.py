@@ -63,8 +63,10 @@ def choose_and_repair(
         choice = choose(snapshots, candidates, scanned.segments, memory_bytes, accept)
         return ChosenLog(scanned, choice, [])
     paths = list_segments(files, directory)[0]
-    own = {found.index: found.term for found in candidates if not found.is_received}
-    intact = find_intact_log(files, directory, paths, store_id, {0: 0} | own)
+    own_terms = {
+        snapshot.index: snapshot.term for snapshot in candidates if not snapshot.is_received
+    }
+    intact = find_intact_log(files, directory, paths, store_id, {0: 0} | own_terms)
     if not intact.segments:
         raise DamagedStoreError(problem)
     is_whole = len(intact.segments) == len(paths) and not intact.is_partial
@@ -76,7 +78,7 @@ def choose_and_repair(
         raise DamagedStoreError(f"{problem}, and no usable snapshot covers that part") from error
     repairs = [patch.apply(files) for patch in intact.patches]
     if not is_whole:
-        kept = _keep_needed(files, intact, choice, own)
+        kept = _keep_needed(files, intact, choice, own_terms)
         broken = [path for path in paths if path not in kept]
         _set_aside(files, broken)
         detail = (
@@ -102,7 +104,9 @@ def _keep_needed(
     log = replay(files, segments, -1, 0)  # this floor precedes every segment
     index, term, _ = choice.meta
     # The previous snapshot remains a fallback if the intact part reaches back to it.
-    previous = max((one for one in terms if one < index), default=None)
+    previous = max(
+        (snapshot_index for snapshot_index in terms if snapshot_index < index), default=None
+    )
     if previous is not None and log.joins(previous, terms[previous]):
         index, term = previous, terms[previous]
     if len(segments) > 1 and segments[1].header.last_index <= index:

@@ -54,21 +54,21 @@ def choose(
     Raises: NoSnapshotError if none can be used; DamagedStoreError if part of the log is missing.
     """
     skipped: Skipped = {}
-    for found in candidates:
+    for snapshot in candidates:
         try:
-            meta, level = _check(snapshots, found)
+            meta, level = _check(snapshots, snapshot)
         except CorruptSnapshotError as damage:
-            skipped[found] = str(damage)
+            skipped[snapshot] = str(damage)
             continue
-        log = replay(snapshots.files, segments, found.index, memory_bytes)
-        if not log.joins(found.index, found.term):
-            skipped[found] = _problem(found, log, segments)
+        log = replay(snapshots.files, segments, snapshot.index, memory_bytes)
+        if not log.joins(snapshot.index, snapshot.term):
+            skipped[snapshot] = _problem(snapshot, log, segments)
             continue
-        choice = RecoveryPoint(meta, level, found, log, skipped)
+        choice = RecoveryPoint(meta, level, snapshot, log, skipped)
         problem = _find_rejection(choice, accept)
         if problem is None:
             return choice
-        skipped[found] = problem
+        skipped[snapshot] = problem
     log = replay(snapshots.files, segments, 0, memory_bytes)
     problem = f"the log begins after entry {log.spans.compacted_index}"
     if log.joins(0, 0):
@@ -76,7 +76,7 @@ def choose(
         problem = _find_rejection(choice, accept)
         if problem is None:
             return choice
-    reasons = "; ".join(f"{found.path}: {reason}" for found, reason in skipped.items())
+    reasons = "; ".join(f"{snapshot.path}: {reason}" for snapshot, reason in skipped.items())
     raise NoSnapshotError(
         f"{segments[0].path}: {problem}, and no usable snapshot covers the gap:"
         f" {reasons or 'there is none'}"

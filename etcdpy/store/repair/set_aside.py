@@ -83,26 +83,28 @@ def set_aside(files: Files, layout: Layout) -> str:
     """Move the store's files, so that the data directory is fresh, and return their new place."""
     root = root_of(layout)
     with fatal_on_os_error("set aside the data in", layout.path):
-        found = _list(files, root)
-        if _KEEP_NAME in found and not list_stores(files, layout):
+        root_names = _list(files, root)
+        if _KEEP_NAME in root_names and not list_stores(files, layout):
             files.unlink(join(root, _KEEP_NAME))
-        used = [name.removesuffix(_DELETED_SUFFIX) for name in found]
+        used = [name.removesuffix(_DELETED_SUFFIX) for name in root_names]
         last = max(map(int, filter(_is_number, used)), default=0)
-        number = str(last if _MARKER_NAME in found else last + 1)
+        number = str(last if _MARKER_NAME in root_names else last + 1)
         target = join(root, number)
         make_dirs(files, target)
         write_whole(files, join(root, _MARKER_NAME), b"")
         for source, name, pattern in _parts(layout):
             usual = join(target, name)
             beside = join(source, SET_ASIDE_NAME, number)
-            if moved := [one for one in _list(files, source) if pattern.fullmatch(one)]:
+            if moved := [
+                file_name for file_name in _list(files, source) if pattern.fullmatch(file_name)
+            ]:
                 # A log that was copied to --wal-dir has left files with the same names behind.
                 is_taken = not {*moved}.isdisjoint(_list(files, usual))
                 is_usual = not is_taken and files.can_move(join(source, "."), target)
                 directory = usual if is_usual else beside
                 make_dirs(files, directory)
-                for one in moved:
-                    files.rename(join(source, one), join(directory, one))
+                for file_name in moved:
+                    files.rename(join(source, file_name), join(directory, file_name))
             for directory in (usual, beside, source):  # also for an interrupted call's renames
                 with suppress(FileNotFoundError, NotADirectoryError):
                     files.fsync_dir(directory)
@@ -122,7 +124,7 @@ def keep_set_aside(files: Files, layout: Layout) -> None:
     Call it when the member's cluster may lack writes that they have.
     """
     with fatal_on_os_error("write", root_of(layout)):
-        if (found := _list(files, root_of(layout))) and _KEEP_NAME not in found:
+        if (root_names := _list(files, root_of(layout))) and _KEEP_NAME not in root_names:
             write_whole(files, join(root_of(layout), _KEEP_NAME), b"")
 
 
@@ -136,11 +138,15 @@ def list_stores(files: Files, layout: Layout) -> list[str]:
     """Return the numbers of the stores on any volume, and whatever an operator has put there."""
     with fatal_on_os_error("read", root_of(layout)):
         places = (join(source, SET_ASIDE_NAME) for source, _, _ in _parts(layout))
-        found = {name for place in places for name in _list(files, place)}
-    deleted = {one.removesuffix(_DELETED_SUFFIX) for one in found if one.endswith(_DELETED_SUFFIX)}
+        listed = {name for place in places for name in _list(files, place)}
+    deleted = {
+        name.removesuffix(_DELETED_SUFFIX) for name in listed if name.endswith(_DELETED_SUFFIX)
+    }
     ignored = {_MARKER_NAME, _KEEP_NAME, *deleted}
-    stems = {one: one.removesuffix(_DELETED_SUFFIX).removesuffix(".tmp") for one in found}
-    return sorted(one for one in found if not (stems[one] in ignored or names.is_housekeeping(one)))
+    stems = {name: name.removesuffix(_DELETED_SUFFIX).removesuffix(".tmp") for name in listed}
+    return sorted(
+        name for name in listed if not (stems[name] in ignored or names.is_housekeeping(name))
+    )
 
 
 def read_store_ids(files: Files, layout: Layout) -> list[bytes]:
@@ -148,11 +154,11 @@ def read_store_ids(files: Files, layout: Layout) -> list[bytes]:
     root = root_of(layout)
     with fatal_on_os_error("read", root):
         numbers = [name for name in _list(files, root) if name.isdigit()]
-    found = {number: _read_old_id(files, layout, number) for number in numbers}
+    store_ids = {number: _read_old_id(files, layout, number) for number in numbers}
     if is_unfinished(files, layout):  # the format file is moved last, and may still name that one
         last = max(numbers, key=int, default="")
-        found[last] = read_store_id(files, layout) or found.get(last, b"")
-    return [*found.values()]
+        store_ids[last] = read_store_id(files, layout) or store_ids.get(last, b"")
+    return [*store_ids.values()]
 
 
 def read_store_id(files: Files, layout: Layout) -> bytes:
@@ -190,8 +196,8 @@ def directories_of(layout: Layout, number: str) -> list[str]:
 
 def list_files(files: Files, directories: list[str], pattern: re.Pattern[str]) -> list[str]:
     """Return the paths of the matching files in those directories that exist. Raises: OSError."""
-    found = ((path, name) for path in directories for name in _list(files, path))
-    return [join(path, name) for path, name in found if pattern.fullmatch(name)]
+    listed = ((path, name) for path in directories for name in _list(files, path))
+    return [join(path, name) for path, name in listed if pattern.fullmatch(name)]
 
 
 def delete_set_aside(files: Files, layout: Layout) -> None:

@@ -128,19 +128,21 @@ class Snapshots(NamedTuple):
         """List the directory. Raises: FatalError if it cannot be read."""
         with fatal_on_os_error("read", self.directory):
             names = self.files.list_names(self.directory)
-        found = Listing([], [], [])
+        listing = Listing([], [], [])
         for name in names:
             path = join(self.directory, name)
             if UNFINISHED_SNAPSHOT.fullmatch(name):
-                found.leftovers.append(path)
+                listing.leftovers.append(path)
             elif match := SNAPSHOT.fullmatch(name):
                 term = int(match[1], 16)
                 index = int(match[2], 16)
-                found.snapshots.append(SnapshotInfo(index, term, path, match[3] == RECEIVED_SUFFIX))
+                listing.snapshots.append(
+                    SnapshotInfo(index, term, path, match[3] == RECEIVED_SUFFIX)
+                )
             elif not SNAPSHOT_FILE.fullmatch(name):
-                found.unknown_files.append(path)
-        found.snapshots.sort(reverse=True)
-        return found
+                listing.unknown_files.append(path)
+        listing.snapshots.sort(reverse=True)
+        return listing
 
     def clean_up(self, leftovers: Sequence[str], skipped: Skipped) -> list[RecoveryWarning]:
         """Clean up the files that recovery did not use, and sync the directory.
@@ -155,15 +157,15 @@ class Snapshots(NamedTuple):
         with fatal_on_os_error("clean up", self.directory):
             for path in leftovers:
                 self.files.unlink(path)
-            for found, problem in skipped.items():
-                path = found.path
-                if found.is_received:
+            for snapshot, problem in skipped.items():
+                path = snapshot.path
+                if snapshot.is_received:
                     self.files.unlink(path)
                     path = ""
                 else:
                     path += BROKEN_SUFFIX
-                    self.files.rename(found.path, path)
-                findings.append(SnapshotSkipped(found.path, path, problem))
+                    self.files.rename(snapshot.path, path)
+                findings.append(SnapshotSkipped(snapshot.path, path, problem))
             self.files.fsync_dir(self.directory)
         return findings
 
@@ -181,11 +183,13 @@ class Snapshots(NamedTuple):
         """
         if snapshots_max == 0:
             return []
-        known = [found for found in self.listing().snapshots if found.index <= index]
+        known = [snapshot for snapshot in self.listing().snapshots if snapshot.index <= index]
         # A received snapshot that was never installed is of no use once the log has passed it.
-        ignored = [found for found in known if found.is_received and found.index < index]
-        own = [found for found in known if not found.is_received]
-        removed = [found.path for found in (*own[snapshots_max:], *ignored)]
+        ignored = [
+            snapshot for snapshot in known if snapshot.is_received and snapshot.index < index
+        ]
+        own = [snapshot for snapshot in known if not snapshot.is_received]
+        removed = [snapshot.path for snapshot in (*own[snapshots_max:], *ignored)]
         for path in removed:
             # Another thread removes the snapshots that predate feature level 5.
             with fatal_on_os_error("remove", path), suppress(FileNotFoundError):

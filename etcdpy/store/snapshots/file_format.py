@@ -126,7 +126,7 @@ def unpack_rows(rows: PackedRows) -> list[SnapshotRow]:
         use_list=False, strict_map_key=False, max_buffer_size=len(rows.data)
     )
     unpacker.feed(rows.data)
-    found = list(unpacker)
-    if len(found) != rows.row_count:
-        raise ValueError(f"the block contains {len(found)} rows instead of {rows.row_count}")
-    return found
+    unpacked = list(unpacker)
+    if len(unpacked) != rows.row_count:
+        raise ValueError(f"the block contains {len(unpacked)} rows instead of {rows.row_count}")
+    return unpacked

@@ -106,11 +106,11 @@ def scan(files: Files, directory: str, store_id: bytes) -> Scan:
         segment is missing or truncated; FatalError if one is unreadable or from another store. A
         torn frame after the recorded durable end is not an error.
     """
-    found, leftovers, unknown_files = list_segments(files, directory)
+    paths, leftovers, unknown_files = list_segments(files, directory)
     segments: list[Segment] = []
     tail: Tail | None = None
-    for position, path in enumerate(found):
-        next_path = found[position + 1] if position + 1 < len(found) else ""
+    for position, path in enumerate(paths):
+        next_path = paths[position + 1] if position + 1 < len(paths) else ""
         before = None if tail is None else (segments[-1], tail.link)
         segment, tail = read_segment(files, path, store_id, before, next_path)
         segments.append(segment)
@@ -142,18 +142,18 @@ def list_segments(files: Files, directory: str) -> tuple[list[str], list[str], l
     """
     with fatal_on_os_error("read", directory):
         names = files.list_names(directory)
-    found = []
+    segment_paths = []
     leftovers = []
     unknown_files = []
     for name in names:
         path = join(directory, name)
         if SEGMENT.fullmatch(name):
-            found.append(path)
+            segment_paths.append(path)
         elif UNFINISHED_SEGMENT.fullmatch(name):
             leftovers.append(path)
         elif not LOG_FILE.fullmatch(name):
             unknown_files.append(path)
-    return found, leftovers, unknown_files
+    return segment_paths, leftovers, unknown_files
 
 
 def read_segment(

@@ -128,7 +128,7 @@ def read_entries_in(files: Files, wanted_range: ReadRange) -> list[Entry]:
     low, high, (path, salt, offset, end) = wanted_range
     with opened(files, path) as handle:
         data = files.read(handle, offset, end - offset)
-    found: list[Entry] = []
+    collected: list[Entry] = []
     for frame in frames(data, salt, 0, offset):
         if frame.kind == BATCH:
             try:
@@ -136,9 +136,9 @@ def read_entries_in(files: Files, wanted_range: ReadRange) -> list[Entry]:
             except DECODE_ERRORS as error:
                 raise FatalError(f"{path}: no entries at {offset + frame.offset}") from error
             if entries and entries[-1][1] >= low:
-                start = low + len(found) - entries[0][1]
+                start = low + len(collected) - entries[0][1]
                 wanted = entries[max(start, 0) : max(high - entries[0][1], 0)]
-                found += make_entries(wanted)
-    if [entry[1] for entry in found] != list(range(low, high)):
+                collected += make_entries(wanted)
+    if [entry[1] for entry in collected] != list(range(low, high)):
         raise FatalError(f"{path}: entries {low} to {high - 1} are not at offset {offset}")
-    return found
+    return collected

@@ -68,9 +68,12 @@ class LogView:
                 f"to {self.last_index}"
             )
         if end - start <= FAST_PATH_ENTRIES_MAX:
-            found = self._entries[start:end]
-            if len(found) == 1 or size_of(found) + ENTRY_OVERHEAD_BYTES * len(found) <= bytes_max:
-                return found
+            entries = self._entries[start:end]
+            if (
+                len(entries) == 1
+                or size_of(entries) + ENTRY_OVERHEAD_BYTES * len(entries) <= bytes_max
+            ):
+                return entries
         return prefix_within(self._entries, start, end, bytes_max)
 
     def extend(self, entries: Sequence[Entry]) -> None:

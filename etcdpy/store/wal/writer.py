@@ -218,7 +218,7 @@ class Wal:
     @property
     def size_bytes(self) -> int:
         """The size of all segments, without preallocated zeros. Any thread may read it."""
-        return self._link.end + sum(each.header.previous.end for each in self.segments[1:])
+        return self._link.end + sum(segment.header.previous.end for segment in self.segments[1:])
 
     def rotate_soon(self) -> None:
         """Make the next write begin a new segment. Any thread may call this."""
