@@ -125,17 +125,17 @@ def new_tombstone(key: bytes, revision: int) -> bytes:
 def tombstones_of(kvs: list[bytes], revision: int) -> list[bytes]:
     """Encode tombstones for many keys in bulk. One command can delete a million keys."""
     tail = KEY_VALUE_MOD_REVISION + varint(revision)
-    found = []
-    head, head_for = b"", 0  # neighbouring keys mostly have the same length
+    tombstones = []
+    head, head_key_size = b"", 0  # neighbouring keys mostly have the same length
     for kv in kvs:
         begin = 2 if kv[1] < 0x80 else 3 if kv[2] < 0x80 else _skip_varint(kv, 3)
         size = kv[begin + 1]
         key = kv[begin : begin + 2 + size if size < 0x80 else _after_key(kv)]
-        if len(key) != head_for:
+        if len(key) != head_key_size:
             head = RANGE_RESPONSE_KVS + varint(len(key) + len(tail))
-            head_for = len(key)
-        found.append(head + key + tail)
-    return found
+            head_key_size = len(key)
+        tombstones.append(head + key + tail)
+    return tombstones
 
 
 def is_tombstone(kv: bytes) -> bool:

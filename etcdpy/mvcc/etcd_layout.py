@@ -88,10 +88,12 @@ def _sizes(store: Store, serial: int, end: int) -> Sizes:
     while serial < end:
         run = store.engine.list_sizes(serial, end)
         part: list[tuple[int, int]] = []
-        for at, found in enumerate(run.serials):
+        for at, run_serial in enumerate(run.serials):
             size = _bare_size(run.sizes[at])
-            if found >= first_change and store.history.link_of(found) & IS_TOMBSTONE:
-                part.append((_KEY.size + len(TOMBSTONE), size - 2 - bisect_right(longer, found)))
+            if run_serial >= first_change and store.history.link_of(run_serial) & IS_TOMBSTONE:
+                part.append(
+                    (_KEY.size + len(TOMBSTONE), size - 2 - bisect_right(longer, run_serial))
+                )
             else:
                 part.append((_KEY.size, size))
         yield part
@@ -171,18 +173,18 @@ def _find_replaced(
 
     A sweep frees a link only after it has discarded the version that the link points to.
     """
-    found = _SerialSet()
+    replaced = _SerialSet()
     (low, high) = serials
     end = store.revisions.begin(revision + 1)
     begin = max(low, store.history.find_begin(end))
     while low < high and begin < end:
         previous = store.history.list_previous(begin, end)
         wanted = [serial for serial in previous if low <= serial < high]
-        found.add_all(wanted)
+        replaced.add_all(wanted)
         begin += len(previous)
         if budget.spend(1 + (len(previous) + len(wanted)) // STEPS_PER_KEY):
             yield
-    return found
+    return replaced
 
 
 def _find(
@@ -199,8 +201,8 @@ def _find(
         if serial < newer:
             selected = [
                 at
-                for at, found in enumerate(run.serials)
-                if found >= newer or _is_selected(kept, versions[at], replaced.has(found))
+                for at, run_serial in enumerate(run.serials)
+                if run_serial >= newer or _is_selected(kept, versions[at], replaced.has(run_serial))
             ]
             versions = [versions[at] for at in selected]
             sub_revisions = [sub_revisions[at] for at in selected]

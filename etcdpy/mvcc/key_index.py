@@ -191,13 +191,13 @@ class KeyIndex:
             numbers.append(serials[low:high])
         self._parts[begin:end] = parts
         self._serials[begin:end] = numbers
-        self._newest[begin:end] = [max(each) for each in numbers]
+        self._newest[begin:end] = [max(part_serials) for part_serials in numbers]
         self._last_keys[begin:end] = [key_of(part[-1]) for part in parts]
 
     def remove(self, key: bytes) -> None:
         """Remove the entry of a key, which must exist."""
-        found = self.find(key)
-        assert found is not None
+        entry = self.find(key)
+        assert entry is not None
         self._remove_span(self._part_index, self._at, self._at + 1)
 
     def remove_first(self, low: bytes, count: int) -> None:
@@ -242,32 +242,32 @@ class KeyIndex:
 
     def page(self, low: bytes, high: bytes | None, limit: int) -> list[bytes]:
         """Return the first `limit` entries with keys in `[low, high)`."""
-        found: list[bytes] = []
+        entries: list[bytes] = []
         part_index = bisect_left(self._last_keys, low)
-        while part_index < len(self._parts) and len(found) < limit:
+        while part_index < len(self._parts) and len(entries) < limit:
             part = self._parts[part_index]
-            begin = 0 if found else _index_in(part, low)
+            begin = 0 if entries else _index_in(part, low)
             is_last = high is not None and high <= self._last_keys[part_index]
             end = _index_in(part, high) if is_last and high is not None else len(part)
-            found += part[begin : min(end, begin + limit - len(found))]
+            entries += part[begin : min(end, begin + limit - len(entries))]
             if is_last:
                 break
             part_index += 1
-        return found
+        return entries
 
     def serials(self, low: bytes, count: int) -> list[int]:
         """Return the serial numbers of the first `count` entries from the key `low` on."""
-        found: list[int] = []
+        serials: list[int] = []
         part_index = bisect_left(self._last_keys, low)
-        while len(found) < count:
-            begin = 0 if found else _index_in(self._parts[part_index], low)
-            found.extend(self._serials[part_index][begin : begin + count - len(found)])
+        while len(serials) < count:
+            begin = 0 if serials else _index_in(self._parts[part_index], low)
+            serials.extend(self._serials[part_index][begin : begin + count - len(serials)])
             part_index += 1
-        return found
+        return serials
 
     def changed(self, low: bytes, high: bytes | None, limit: int) -> list[int]:
         """Return the serial numbers at or after `limit` of the keys in `[low, high)`."""
-        found: list[int] = []
+        serials: list[int] = []
         first = bisect_left(self._last_keys, low)
         count = len(self._parts)
         last = count if high is None else bisect_left(self._last_keys, high)
@@ -278,8 +278,8 @@ class KeyIndex:
                 end = _index_in(part, high) if part_index == last and high else len(part)
                 for serial in self._serials[part_index][begin:end]:
                     if serial >= limit:
-                        found.append(serial)
-        return found
+                        serials.append(serial)
+        return serials
 
     def bound(self, low: bytes, high: bytes | None, limit: int, keys_max: int) -> bytes | None:
         """Lower `high` so that `changed` and `count` cost about as much as `keys_max` keys."""

@@ -57,10 +57,10 @@ def read_range(
     low: bytes | None = None if interval.is_single or interval.is_empty else interval.low
     if interval.is_single:
         entry = store.find_entry(interval.low, revision)
-        found = [] if entry is None else [entry]
+        entries = [] if entry is None else [entry]
         if selection.needs_metadata:
-            yield from load_metadata(store, found, budget)
-        selection.take(found)
+            yield from load_metadata(store, entries, budget)
+        selection.take(entries)
         if revision < now and budget.spend(store.history.take_cost()):
             yield
     elif low is not None and selection.may_end_early:

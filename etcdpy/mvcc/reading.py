@@ -104,30 +104,40 @@ def _list_ranges(request: V3Request) -> list[RangeRequest]:
     if isinstance(request, RangeRequest):
         return [request]
     assert isinstance(request, TxnRequest)
-    return [one for one in request.success + request.failure if isinstance(one, RangeRequest)]
+    return [
+        operation
+        for operation in request.success + request.failure
+        if isinstance(operation, RangeRequest)
+    ]
 
 
 def sorts_by_value(request: V3Request) -> bool:
     """Return whether a read loads all its values even without `loads_values`."""
     if isinstance(request, RangeRequest):
         return request.sort_target == BY_VALUE and not request.interval.is_single
-    return any(sorts_by_value(one) for one in _list_ranges(request))
+    return any(sorts_by_value(range_request) for range_request in _list_ranges(request))
 
 
 def estimate_cost(store: Store, request: V3Request) -> tuple[int, int]:
     """Return how many keys a read visits at most, and about how much memory its result needs."""
     visited_count = held_bytes = 0
-    for one in _list_ranges(request):
-        low, high = one.interval.low, one.interval.high
-        is_old = 0 < one.revision < store.revision
-        count = 0 if one.interval.is_empty else store.list_counts.find(low, high, one.revision)
+    for range_request in _list_ranges(request):
+        low, high = range_request.interval.low, range_request.interval.high
+        is_old = 0 < range_request.revision < store.revision
+        count = (
+            0
+            if range_request.interval.is_empty
+            else store.list_counts.find(low, high, range_request.revision)
+        )
         if count is None:
             count = store.live.count(low, high)
             count += store.tombstones.count(low, high) if is_old else 0
-        selection = Selection(one)
+        selection = Selection(range_request)
         kept_count = selection.count_kept(count)
         visited_count += count if selection.needs_metadata else kept_count
-        held_bytes += kept_count * (_COPY_BYTES if one.keys_only or is_old else ENTRY_BYTES)
-        if sorts_by_value(one):
+        held_bytes += kept_count * (
+            _COPY_BYTES if range_request.keys_only or is_old else ENTRY_BYTES
+        )
+        if sorts_by_value(range_request):
             held_bytes += min(store.size_bytes, kept_count * _VALUE_BYTES)
     return visited_count, held_bytes

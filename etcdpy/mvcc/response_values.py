@@ -51,13 +51,15 @@ class ResponseValues:
         """Read one of the write's ranges at a revision, which may be the one being written."""
         self.oldest, now = min(self.oldest, revision), store.next_revision
         try:
-            found = yield from read_range(store, request, revision, now, budget, in_write=True)
+            range_result = yield from read_range(
+                store, request, revision, now, budget, in_write=True
+            )
         except UnreadableVersionError:
             self.is_lost = True
             return RangeResult(now, [], 0, False)
-        if self.add(found.kvs):
-            yield from self.load(store, found.kvs, budget)
-        return found
+        if self.add(range_result.kvs):
+            yield from self.load(store, range_result.kvs, budget)
+        return range_result
 
     def load(self, store: Store, entries: list[bytes], budget: WorkBudget) -> Work[None]:
         """Replace the stubs by their versions."""

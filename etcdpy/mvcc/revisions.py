@@ -40,16 +40,18 @@ class Revisions:
         """Return the revision of each change with a serial number in `[begin, end)`."""
         revisions = self._revisions
         serials = self._serials
-        found: list[int] = []
+        change_revisions: list[int] = []
         for at in range(bisect_right(serials, begin) - 1, bisect_right(serials, end - 1)):
             is_last = at + 1 == len(serials)
             stop = end if is_last else min(end, serials[at + 1])
             # The revisions of a stretch have one change each, except for its last one.
             last = self.last if is_last else revisions[at + 1] - 1
             shift = revisions[at] - serials[at]
-            found += range(begin + len(found) + shift, min(stop + shift, last))
-            found += [last] * (stop - begin - len(found))
-        return found
+            change_revisions += range(
+                begin + len(change_revisions) + shift, min(stop + shift, last)
+            )
+            change_revisions += [last] * (stop - begin - len(change_revisions))
+        return change_revisions
 
     def drop_before(self, revision: int) -> None:
         """Make a revision between `first` and `last` the first one."""

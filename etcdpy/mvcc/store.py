@@ -198,19 +198,19 @@ class Store:
             order = sorted(range(len(page)), key=keys.__getitem__)[:keys_max]
             page = [page[at] for at in order]
             serials = [serials[at] for at in order]
-        found: list[bytes] = []
+        visible: list[bytes] = []
         limit = self.revisions.begin(revision + 1)
         steps_max = self.history.step_count + keys_max * STEPS_PER_KEY
         for at, serial in enumerate(serials):
             if serial >= limit:
                 if self.history.step_count >= steps_max:
-                    return Page(found, key_of(page[at]))
+                    return Page(visible, key_of(page[at]))
                 previous = self.history.find(serial, limit)
                 if previous:
-                    found.append(new_reference(previous))
+                    visible.append(new_reference(previous))
             elif not tombstones or not is_tombstone(page[at]):
-                found.append(page[at])
-        return _page(found, page, keys_max)
+                visible.append(page[at])
+        return _page(visible, page, keys_max)
 
     def count_page(
         self, low: bytes, high: bytes | None, revision: int, keys_max: int

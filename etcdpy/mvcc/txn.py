@@ -217,15 +217,15 @@ def _maybe_create_all(store: Store, operations: Sequence[V3Request | None]) -> b
 
 def _operations(branch: TxnBranch) -> list[V3Request]:
     """Return the operations of the chosen branches in order, with nested transactions flattened."""
-    found: list[V3Request] = []
+    operations: list[V3Request] = []
     inner = iter(branch.nested)
     for operation in branch.operations:
         if isinstance(operation, TxnRequest):
-            found += _operations(next(inner))
+            operations += _operations(next(inner))
         else:
             assert operation is not None
-            found.append(operation)
-    return found
+            operations.append(operation)
+    return operations
 
 
 def _check_puts(store: Store, operations: list[V3Request]) -> int:

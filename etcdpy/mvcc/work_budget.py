@@ -74,13 +74,13 @@ def sort(
             yield
     if len(runs) < 2:
         return runs[0] if runs else []
-    found: list[T] = []
+    ordered: list[T] = []
     merged = merge(*map(drain, runs), key=key, reverse=descending)
     while part := list(islice(merged, budget.keys_per_slice)):
-        found += part
+        ordered += part
         if budget.spend(len(part)):
             yield
-    return found
+    return ordered
 
 
 def sort_by_content(
@@ -103,12 +103,12 @@ def sort_by_content(
         groups = [runs[first : first + width] for first in range(0, len(runs), width)]
         runs = []
         for group in groups:
-            found: list[bytes] = []
+            merged: list[bytes] = []
             for encoded_kv in merge(*map(drain, group), key=key, reverse=descending):
-                found.append(encoded_kv)
+                merged.append(encoded_kv)
                 if budget.spend(weight_of(encoded_kv)):
                     yield
-            runs.append(found)
+            runs.append(merged)
     return runs[0] if runs else []
 
 

@@ -170,19 +170,19 @@ def _grant(users: Users, request: UserRequest, _index: int) -> bool:
     permission = Permission(request.key, request.range_end, request.grant)
     _require(bool(request.key) and not permission.interval.is_empty, INVALID_AUTH_MANAGEMENT)
     role = _role(users, request.role)
-    for each in role:
-        if (each.key, each.range_end) == (request.key, request.range_end):
-            each.grant = permission.grant
+    for existing in role:
+        if (existing.key, existing.range_end) == (request.key, request.range_end):
+            existing.grant = permission.grant
             return True
-    insort(role, permission, key=lambda each: each.key)
+    insort(role, permission, key=lambda granted: granted.key)
     return True
 
 
 def _revoke(users: Users, request: UserRequest, _index: int) -> bool:
     role = _role(users, request.role)
-    for each in role:
-        if (each.key, each.range_end) == (request.key, request.range_end):
-            role.remove(each)
+    for permission in role:
+        if (permission.key, permission.range_end) == (request.key, request.range_end):
+            role.remove(permission)
             return True
     raise V3Error(PERMISSION_NOT_GRANTED)
 
@@ -190,7 +190,7 @@ def _revoke(users: Users, request: UserRequest, _index: int) -> bool:
 def _revoke_duplicates(role: list[Permission], request: UserRequest) -> None:
     """Data from etcd can hold a permission twice. Earlier releases revoke only the first copy."""
     revoked = (request.key, request.range_end)
-    role[:] = [each for each in role if (each.key, each.range_end) != revoked]
+    role[:] = [granted for granted in role if (granted.key, granted.range_end) != revoked]
 
 
 _ACTIONS: Final[Mapping[Action, Callable[[Users, UserRequest, int], bool]]] = {

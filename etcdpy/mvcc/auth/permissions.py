@@ -78,10 +78,18 @@ class UserPermissions:
         granted = list(permissions)
         self.is_root = is_root
         self.readable = KeyRangeSet(
-            [each.interval for each in granted if each.grant in (READ, READ_WRITE)]
+            [
+                permission.interval
+                for permission in granted
+                if permission.grant in (READ, READ_WRITE)
+            ]
         )
         self.writable = KeyRangeSet(
-            [each.interval for each in granted if each.grant in (WRITE, READ_WRITE)]
+            [
+                permission.interval
+                for permission in granted
+                if permission.grant in (WRITE, READ_WRITE)
+            ]
         )
 
     def can_read(self, keys: Collection[bytes]) -> bool:

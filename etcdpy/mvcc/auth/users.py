@@ -80,8 +80,8 @@ class Users:
 
     def is_login_valid(self, user: bytes, index: int) -> bool:
         """Return whether the user's login at log index `index` is still valid."""
-        found = self.by_name.get(user)
-        return found is not None and index > max(found.since, self.since)
+        account = self.by_name.get(user)
+        return account is not None and index > max(account.since, self.since)
 
     # Authorization
 
@@ -98,12 +98,14 @@ class Users:
             raise V3Error(OLD_AUTH_REVISION)
         granted = self._permissions.get(user)
         if granted is None:
-            found = self.by_name.get(user)
-            if found is None:
+            account = self.by_name.get(user)
+            if account is None:
                 raise V3Error(PERMISSION_DENIED)
-            permissions = [each for role in found.roles for each in self.roles.get(role, ())]
+            permissions = [
+                permission for role in account.roles for permission in self.roles.get(role, ())
+            ]
             granted = self._permissions[user] = UserPermissions(
-                permissions, is_root=ROOT in found.roles
+                permissions, is_root=ROOT in account.roles
             )
         return granted
 
@@ -113,10 +115,10 @@ class Users:
             return
         if not user:
             raise V3Error(USER_EMPTY)
-        found = self.by_name.get(user)
-        if found is None:
+        account = self.by_name.get(user)
+        if account is None:
             raise V3Error(USER_NOT_FOUND)
-        if ROOT not in found.roles:
+        if ROOT not in account.roles:
             raise V3Error(PERMISSION_DENIED)
 
     # Snapshots
@@ -126,38 +128,41 @@ class Users:
         if self.revision == 1:
             return []
         counts = len(self.roles), len(self.by_name)
-        found: list[SnapshotRow] = [(_HEADER, self.is_enabled, self.revision, self.since, *counts)]
+        rows: list[SnapshotRow] = [(_HEADER, self.is_enabled, self.revision, self.since, *counts)]
         for role in sorted(self.roles):
-            granted = [(each.key, each.range_end, each.grant) for each in self.roles[role]]
-            found.append((_ROLE, role, granted))
+            granted = [
+                (permission.key, permission.range_end, permission.grant)
+                for permission in self.roles[role]
+            ]
+            rows.append((_ROLE, role, granted))
         for name in sorted(self.by_name):
             user = self.by_name[name]
-            found.append(
+            rows.append(
                 (_USER, name, user.hashed, user.since, user.has_no_password, list(user.roles))
             )
-        return found
+        return rows
 
 
 def users_of(records: Iterable[Sequence[Any]]) -> Users:
     """Restore the state from the output of `Users.records`. Raises: ValueError, TypeError."""
-    found = Users()
+    users = Users()
     counts = [0, 0]
     for kind, *record in records:
         if kind == _HEADER:
-            found.is_enabled, found.revision, found.since, *counts = record
+            users.is_enabled, users.revision, users.since, *counts = record
         elif kind == _ROLE:
             name, granted = record
-            found.roles[name] = [Permission(key, end, grant) for key, end, grant in granted]
+            users.roles[name] = [Permission(key, end, grant) for key, end, grant in granted]
         elif kind == _USER:
             name, hashed, since, has_no_password, roles = record
             user = User(name, hashed, since, has_no_password=has_no_password)
             user.roles = list(roles)
-            found.by_name[name] = user
+            users.by_name[name] = user
         else:
             raise ValueError(f"unknown kind of auth record: {go_value(kind)}")
-    if [len(found.roles), len(found.by_name)] != counts:
+    if [len(users.roles), len(users.by_name)] != counts:
         raise ValueError(
-            f"the auth records have {len(found.roles)} roles and {len(found.by_name)} users,"
+            f"the auth records have {len(users.roles)} roles and {len(users.by_name)} users,"
             " which does not match their header"
         )
-    return found
+    return users

@@ -127,13 +127,13 @@ def find_damaged(number: int, offset: int, data: bytes, table: BlockTable) -> li
     sizes = table.sizes
     if decode_records(data, sizes, bytearray(len(sizes)), table.serials, checksum) is not None:
         return []
-    found = []
+    damaged = []
     end = 0
     for at, serial in enumerate(table.serials):
         begin, end = end, end + CHECKSUM_BYTES + sizes[at]
         if decode_record(data, begin, end, serial, checksum) is None:
-            found.append(Record(number, offset + begin, end - begin, serial, table.is_crc32c))
-    return found
+            damaged.append(Record(number, offset + begin, end - begin, serial, table.is_crc32c))
+    return damaged
 
 
 def damaged_record(offset: int, entry: bytes = b"") -> str:

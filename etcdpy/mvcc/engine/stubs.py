@@ -79,14 +79,14 @@ def select_maybe_leased(entries: list[bytes]) -> list[bytes]:
 
     The lease is the last field, so an entry without one rarely ends with its tag and a varint.
     """
-    found = []
+    maybe_leased = []
     for entry in entries:
         last = -1 - _TRAILER_BYTES if entry[0] == STUB else -1
         if entry[last - 1] < 0x80 and entry[last - 1] != KEY_VALUE_LEASE_BYTE:
             continue
         if entry[last - 10 : last].rstrip(_CONTINUED).endswith(KEY_VALUE_LEASE):
-            found.append(entry)
-    return found
+            maybe_leased.append(entry)
+    return maybe_leased
 
 
 def metadata_of(entry: bytes) -> bytes:

@@ -225,7 +225,7 @@ class Verifier:
         counts = self._counts
         if (counts[START], counts[END]) != (1, 1):
             raise ContentError("the first or the last row of the v3 store is missing")
-        found = Totals(
+        counted = Totals(
             self._revision,
             len(self._live_in_first) + self._live_count,
             counts[VERSIONS] + counts[CHANGES],
@@ -233,8 +233,8 @@ class Verifier:
             counts[USERS],
             counts[ALARMS],
         )
-        if found != self._expected:
-            raise ContentError(f"the v3 store has {self._expected}, but the snapshot has {found}")
+        if counted != self._expected:
+            raise ContentError(f"the v3 store has {self._expected}, but the snapshot has {counted}")
 
 
 def _parts(versions: Iterable[bytes]) -> Iterator[list[bytes]]:

@@ -51,9 +51,9 @@ class LegacyRows:
         self._add_held_versions()
         _, revision, compacted, *counts = row
         check_ints(revision, compacted, *counts)
-        found = [self._version_count, self._change_count, self._builder.state.lease_count]
-        if counts != found:
-            raise ValueError(f"there were {found} and not {counts}")
+        restored_counts = [self._version_count, self._change_count, self._builder.state.lease_count]
+        if counts != restored_counts:
+            raise ValueError(f"there were {restored_counts} and not {counts}")
         return self._builder.finish(revision, compacted)
 
     def _hold_versions(self, versions: Sequence[bytes], places: Sequence[int] | None) -> None:

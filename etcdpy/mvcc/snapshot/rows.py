@@ -97,7 +97,9 @@ def read_file_row(row: Sequence[Any]) -> FileState:
 
 def state_rows(store: Store, level: int) -> Iterator[SnapshotRow]:
     """Yield the LEASES, USERS and ALARMS rows. A kind without items has no row."""
-    leases = [(one.id, one.ttl_s, one.granted_index, one.remaining_s) for one in store.leases]
+    leases = [
+        (lease.id, lease.ttl_s, lease.granted_index, lease.remaining_s) for lease in store.leases
+    ]
     for begin in range(0, len(leases), ROW_ITEMS_MAX):
         yield (LEASES, leases[begin : begin + ROW_ITEMS_MAX])
     records = store.users.records()

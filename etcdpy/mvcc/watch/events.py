@@ -58,14 +58,14 @@ def distribute(
     Raises: CacheMissError if a group wants `prev_kv` and that version is not in memory. No group
         has been changed in that case.
     """
-    found = index.find(key_of(encoded_kv))
-    if not found:
-        return found
+    watching = index.find(key_of(encoded_kv))
+    if not watching:
+        return watching
     is_deleted = is_tombstone(encoded_kv)
     excluded_by = NO_DELETES if is_deleted else NO_PUTS
     matched = []
     options = 0
-    for group in found:
+    for group in watching:
         if not group.options & excluded_by:
             matched.append(group)
             options |= group.options

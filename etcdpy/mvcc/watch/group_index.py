@@ -54,10 +54,10 @@ class GroupIndex:
 
     def find(self, key: bytes) -> list[WatcherGroup]:
         """Return the groups that watch a key."""
-        found = list(self._singles[key]) if key in self._singles else []
+        groups = list(self._singles[key]) if key in self._singles else []
         if self._root is not None:
-            _collect(self._root, key, found)
-        return found
+            _collect(self._root, key, groups)
+        return groups
 
     def may_match(self, keys: list[bytes]) -> bool:
         """Return False only if no group watches any of the keys, of which there must be some."""
@@ -92,14 +92,14 @@ class GroupIndex:
 
     def groups(self) -> list[WatcherGroup]:
         """Return all groups."""
-        found = [group for groups in self._singles.values() for group in groups]
+        all_groups = [group for groups in self._singles.values() for group in groups]
         nodes = [self._root]
         while nodes:
             node = nodes.pop()
             if node is not None:
-                found += node.groups
+                all_groups += node.groups
                 nodes += (node.right, node.left)
-        return found
+        return all_groups
 
     def add(self, group: WatcherGroup) -> None:
         """Add a group."""

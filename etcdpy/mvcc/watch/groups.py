@@ -77,7 +77,9 @@ class WatcherGroup:
         by_connection: dict[object, list[Watcher]] = {}
         for watcher in self.watchers:
             by_connection.setdefault(watcher.connection, []).append(watcher)
-        self.watchers = {watcher: None for each in by_connection.values() for watcher in each}
+        self.watchers = {
+            watcher: None for neighbours in by_connection.values() for watcher in neighbours
+        }
         self.is_ordered = True
 
     def reset(self, since: int) -> None:
