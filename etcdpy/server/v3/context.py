@@ -94,7 +94,9 @@ class ServiceContext:
         Such a learner serves like a follower, because clients may still have its address.
         """
         backend = self.backend
-        return any(one.is_managed for one in backend.members() if one.id == backend.member_id)
+        return any(
+            member.is_managed for member in backend.members() if member.id == backend.member_id
+        )
 
     # Authentication and authorization
 

@@ -58,7 +58,7 @@ class HeldHistory:
 
     def _check(self) -> None:
         self._needed_s = self._needed_s + CHECK_S if self._is_needed() else 0.0
-        readers = [one for one in self.readers if one.pins_history()]
+        readers = [reader for reader in self.readers if reader.pins_history()]
         if self._needed_s >= STALL_S:  # not at once, so that a fast backup survives a compaction
             self._needed_s = 0.0
             reason = "the member needs the space of the compacted history"

@@ -132,7 +132,9 @@ class Txn(Unary):
         call.is_read_only = ranges is not None
         if ranges is None:
             propose_checked(context, call, Command(TXN, request, message))
-        elif (ranges or not request.compare) and all(each.serializable for each in ranges):
+        elif (ranges or not request.compare) and all(
+            operation.serializable for operation in ranges
+        ):
             read(context, call, request)
         else:
             context.backend.linearize(LinearizableRead(context, call, request))
@@ -140,12 +142,12 @@ class Txn(Unary):
 
 def _find_ranges(request: TxnRequest) -> list[RangeRequest] | None:
     """Return the operations of a transaction if all of them are ranges, otherwise None."""
-    found = []
+    ranges = []
     for operation in (*request.success, *request.failure):
         if not isinstance(operation, RangeRequest):
             return None
-        found.append(operation)
-    return found
+        ranges.append(operation)
+    return ranges
 
 
 class Compact(Unary):

@@ -57,6 +57,8 @@ class LeaderMonitor:
         self._streams = {call: end for call, end in self._streams.items() if not call.is_over}
         self._leaderless_count = 0 if self._backend.raft.leader_id else self._leaderless_count + 1
         if self._leaderless_count >= LEADERLESS_CHECKS_MAX:
-            for call in [one for one in self._streams if not has_leader_for(one, self._backend)]:
+            for call in [
+                stream for stream in self._streams if not has_leader_for(stream, self._backend)
+            ]:
                 self._streams.pop(call)()
         self._check_later()

@@ -74,19 +74,19 @@ def _collect_writes(
 ) -> None:
     branch = request.success if result.succeeded else request.failure
     for position, response in enumerate(result.responses):
-        one = branch[position]
-        if isinstance(one, PutRequest) or isinstance(one, DeleteRangeRequest):  # noqa: SIM101 - mypyc
-            writes.append((one, response))
-        elif isinstance(one, TxnRequest):
+        operation = branch[position]
+        if isinstance(operation, PutRequest) or isinstance(operation, DeleteRangeRequest):  # noqa: SIM101 - mypyc
+            writes.append((operation, response))
+        elif isinstance(operation, TxnRequest):
             assert isinstance(response, TxnResult)
-            _collect_writes(one, response, writes)
+            _collect_writes(operation, response, writes)
 
 
 def _collect_parts(request: V3Request | None, parts: list[V3Request]) -> None:
     """Collect the operations of both branches, and then the comparisons."""
     if isinstance(request, TxnRequest):
-        for one in request.success + request.failure:
-            _collect_parts(one, parts)
+        for operation in request.success + request.failure:
+            _collect_parts(operation, parts)
         parts.extend(request.compare)
     elif request is not None:
         parts.append(request)
@@ -110,14 +110,16 @@ def _lease_of(request: PutRequest) -> bytes:
 
 
 def _describe_auth(request: UserRequest, user: bytes) -> bytes:
-    found = fields.optional_text(b"target_user", user) + fields.optional_text(b"role", request.role)
+    user_and_role = fields.optional_text(b"target_user", user) + fields.optional_text(
+        b"role", request.role
+    )
     if request.action not in (Action.GRANT, Action.REVOKE):
-        return found
+        return user_and_role
     extra = fields.optional_text(b"range_end", request.range_end)
     if request.action == Action.REVOKE:
-        return found + fields.one_key(b"revoke", request.key, extra)
+        return user_and_role + fields.one_key(b"revoke", request.key, extra)
     extra += fields.optional_text(b"permission", _PERMISSIONS.get(request.grant, b""))
-    return found + fields.one_key(b"grant", request.key, extra)
+    return user_and_role + fields.one_key(b"grant", request.key, extra)
 
 
 def _describe_other(request: V3Request) -> bytes:

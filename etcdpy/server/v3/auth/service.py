@@ -62,7 +62,7 @@ def auth_methods(context: ServiceContext) -> dict[bytes, Method]:
         methods["RoleGet"] = Query(context, "AuthRoleGetRequest", _show_effective_role)
     if context.backend.reported.has_3_7:  # any client may check whether it has to log in
         methods["AuthStatus"] = Query(context, "AuthStatusRequest", _show_status_to_all)
-    return {b"/etcdserverpb.Auth/" + name.encode(): each for name, each in methods.items()}
+    return {b"/etcdserverpb.Auth/" + name.encode(): method for name, method in methods.items()}
 
 
 def _check_available(context: ServiceContext, call: Call) -> None:
@@ -256,8 +256,8 @@ def _show_role(users: Users, parsed: Any, bearer: TokenIdentity) -> Any:
     if role is None:
         raise V3Error(ROLE_NOT_FOUND)
     permissions = [
-        auth_pb2.Permission(permType=each.grant, key=each.key, range_end=each.range_end)  # type: ignore[arg-type]
-        for each in role
+        auth_pb2.Permission(permType=granted.grant, key=granted.key, range_end=granted.range_end)  # type: ignore[arg-type]
+        for granted in role
     ]
     return rpc_pb2.AuthRoleGetResponse(perm=permissions)
 

@@ -83,22 +83,22 @@ async def _resign(releases: Releases, caller: InternalClient, call: Call, messag
 
 async def _get_leader(caller: InternalClient, call: Call, message: bytes) -> None:
     name = parse(election_pb2.LeaderRequest, message).name
-    found = await caller.read(oldest_of(name))
-    if not found.kvs:
+    oldest = await caller.read(oldest_of(name))
+    if not oldest.kvs:
         raise RpcError(Code.UNKNOWN, _NO_LEADER)
-    call.reply(_leader_response(found.header, found.kvs[0]))
+    call.reply(_leader_response(oldest.header, oldest.kvs[0]))
 
 
 async def _observe(caller: InternalClient, call: Call, message: bytes) -> None:
     """Stream each new leader and each change of its value."""
     name = parse(election_pb2.LeaderRequest, message).name
     while True:
-        found = await caller.read(oldest_of(name))
-        if found.kvs:
-            header = found.header
-            leader = found.kvs[0]
+        oldest = await caller.read(oldest_of(name))
+        if oldest.kvs:
+            header = oldest.header
+            leader = oldest.kvs[0]
         else:
-            header, leader = await _wait_for_first(caller, name, found.header.revision + 1)
+            header, leader = await _wait_for_first(caller, name, oldest.header.revision + 1)
         await send(call, _leader_response(header, leader))
         await _follow(caller, call, leader.key, header.revision + 1)
 

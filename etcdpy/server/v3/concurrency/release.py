@@ -39,8 +39,8 @@ class Releases:
         revision = self._revision
         if not self._is_proxy:
             # Serializable, so that the deletion is proposed even if the client leaves in a stall.
-            found = await caller.read(rpc_pb2.RangeRequest(key=key, serializable=True))
-            revision = found.header.revision
+            current = await caller.read(rpc_pb2.RangeRequest(key=key, serializable=True))
+            revision = current.header.revision
         # The first attempt may be the only one, if the client leaves in a stall.
         revision = max(revision, created or 0)
         attempt_count = 0

@@ -213,11 +213,11 @@ def _deadline_of(exchange: Exchange) -> float | None:
     text = exchange.header(_TIMEOUT)
     if not text:
         return None
-    found = _DURATION.fullmatch(text)
-    if found is None:
+    match = _DURATION.fullmatch(text)
+    if match is None:
         shown = text.encode("utf-8", "replace").decode()
         raise BadBodyError(f"invalid grpc-timeout: {shown}")
-    timeout_s = min(int(found[1]) * _UNITS_S[found[2]], _TIMEOUT_COUNT_MAX)
+    timeout_s = min(int(match[1]) * _UNITS_S[match[2]], _TIMEOUT_COUNT_MAX)
     return running_loop().time() + timeout_s if timeout_s else None
 
 

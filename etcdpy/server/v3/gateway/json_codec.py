@@ -44,7 +44,9 @@ STATUS_BY_CODE: Final = {
     Code.UNAUTHENTICATED: 401,
 }
 
-_PHRASES: Final = {one.value: one.phrase for one in HTTPStatus} | {499: "Client Closed Request"}
+_PHRASES: Final = {status.value: status.phrase for status in HTTPStatus} | {
+    499: "Client Closed Request"
+}
 
 #: A longer request is parsed in a thread, and a longer response is converted in several steps.
 #: Converting this many bytes takes a few milliseconds in the worst case, which is many short keys.

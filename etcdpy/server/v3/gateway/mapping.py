@@ -188,10 +188,10 @@ def _integer_reader(low: int, high: int) -> Callable[[Value], int | None]:
 
 def _parse_integer(text: bytes) -> int | None:
     """Return the exact value of a JSON number such as 12, 12.0 or 1.2e1, if it is whole."""
-    found = _NUMBER.fullmatch(text)
-    if found is None:
+    match = _NUMBER.fullmatch(text)
+    if match is None:
         return None
-    sign, whole, fraction, exponent_sign, exponent_digits = found.groups(b"")
+    sign, whole, fraction, exponent_sign, exponent_digits = match.groups(b"")
     whole = whole.lstrip(b"0")
     fraction = fraction.rstrip(b"0")
     if not whole and not fraction:
@@ -241,7 +241,7 @@ def _fields_of(kind: Descriptor) -> Mapping[str, _Field]:
             not field.is_repeated and not field.has_presence,
             "" if oneof is None else oneof.name,
             message,
-            None if enum is None else {one.name: one.number for one in enum.values},
+            None if enum is None else {constant.name: constant.number for constant in enum.values},
             read,
         )
     return fields

@@ -70,7 +70,9 @@ def _format_of_element(field: FieldDescriptor) -> _Format:
     if field.message_type is not None:
         return b"%b", _renderer_of(field.message_type)
     if field.enum_type is not None:
-        names = {one.number: b'"%b"' % one.name.encode() for one in field.enum_type.values}
+        names = {
+            constant.number: b'"%b"' % constant.name.encode() for constant in field.enum_type.values
+        }
         return b"%b", lambda number: names.get(number) or b"%d" % number
     return _SCALARS[field.type]
 

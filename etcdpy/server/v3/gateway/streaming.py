@@ -142,10 +142,10 @@ class Splitter:
                     whole = mark.end()
         # A trailing backslash is scanned again, together with the character that follows it.
         ends_in_escape = scanned_to < size and self._text.endswith(b"\\")
-        found = self._text[:whole]
+        completed = self._text[:whole]
         self._text = self._text[whole:]
         self._at = size - whole - ends_in_escape
-        return found
+        return completed
 
     @property
     def size(self) -> int:

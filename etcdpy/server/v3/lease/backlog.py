@@ -41,15 +41,15 @@ class Backlog:
 
     def take(self, count: int) -> list[Lease]:
         """Remove and return the next `count` leases, or all if there are fewer."""
-        taken: list[Lease] = []
-        while self._groups and len(taken) < count:
+        batch: list[Lease] = []
+        while self._groups and len(batch) < count:
             name, leases = self._groups.popitem(last=False)
-            taken.append(leases.pop())
-            if leases and len(taken) < count:
-                taken.append(leases.popleft())
+            batch.append(leases.pop())
+            if leases and len(batch) < count:
+                batch.append(leases.popleft())
             if leases:
                 self._groups[name] = leases
-        return taken
+        return batch
 
 
 def _prefix_of(lease: Lease) -> bytes:

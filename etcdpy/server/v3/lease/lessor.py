@@ -276,7 +276,9 @@ class Lessor:
     def _revoke_backlog(self, now_s: float, cutoff_s: float) -> None:
         leases = self._backlog.take(REVOKING_MAX - len(self._revoking))
         ends = self._ends
-        due = [(ends[one], one.granted_index, one.id, one) for one in leases if one in ends]
+        due = [
+            (ends[lease], lease.granted_index, lease.id, lease) for lease in leases if lease in ends
+        ]
         for end_s, _, _, lease in sorted(due):
             if end_s <= cutoff_s:
                 self._revoke(lease)

@@ -408,7 +408,7 @@ class Leases(Unary):
             if begin:
                 yield
             part = leases[begin : begin + KEYS_PER_SLICE]
-            statuses = [number_field(LEASE_STATUS_ID, each.id) for each in part]
+            statuses = [number_field(LEASE_STATUS_ID, lease.id) for lease in part]
             body.add(
                 b"".join(
                     [length_delimited(LEASE_LEASES_RESPONSE_LEASES, status) for status in statuses]

@@ -63,11 +63,11 @@ async def fetch_hashes(backend: Backend, transport: PeerTransport) -> dict[int, 
         log.warning("skipped the corruption check: %s", error)
         return {}
     timeout_s = backend.times.request_s
-    found = await asyncio.gather(
+    checksums = await asyncio.gather(
         *(_fetch_checksum(transport, peer, own.revision, timeout_s) for peer in peers)
     )
     hashes = {backend.member_id: own.value}
-    for peer, theirs in zip(peers, found, strict=True):
+    for peer, theirs in zip(peers, checksums, strict=True):
         if theirs is not None and theirs.compacted == own.compacted:
             hashes[peer.member_id] = theirs.value
             if theirs != own:
@@ -86,14 +86,14 @@ async def _fetch_checksum(
     if await dialer.identify(url, timeout_s) != peer.member_id:
         return None
     target = f"{url}{HASH_PATH}?revision={revision}"
-    found = await dialer.client.find(target, timeout_s, _RESPONSE_BYTES_MAX)
+    body = await dialer.client.find(target, timeout_s, _RESPONSE_BYTES_MAX)
     if await dialer.identify(url, timeout_s) != peer.member_id:
         return None
     # A member that was restored separately has the same IDs. Only a stream checks its store.
     if peer.active_since_s is None:
         return None
     try:
-        response = json.loads(found or b"")
+        response = json.loads(body or b"")
         return Checksum(revision, int(response["compact_revision"]), int(response["hash"]))
     except (ValueError, LookupError, TypeError):  # TypeError: the JSON is not an object
         return None

@@ -94,7 +94,9 @@ def _small_buckets(backend: Backend) -> dict[bytes, Iterable[Item]]:
         meta += [(b"finishedCompactRev", revision), (b"scheduledCompactRev", revision)]
     return {
         b"meta": meta,
-        b"members": [(b"%x" % one.id, _json(_member_json(one))) for one in backend.members()],
+        b"members": [
+            (b"%x" % member.id, _json(_member_json(member))) for member in backend.members()
+        ],
         b"members_removed": [],
         b"cluster": [(b"clusterVersion", backend.cluster_version.encode())],
         b"alarm": [(_alarm(*alarm), b"") for alarm in backend.kv_machine.store.alarms.find()],
@@ -113,8 +115,10 @@ def auth_buckets(users: Users) -> dict[bytes, list[Item]]:
     user_items = []
     for name, permissions in users.roles.items():
         granted = [
-            auth_pb2.Permission(permType=one.grant, key=one.key, range_end=one.range_end)  # type: ignore[arg-type]  # the number of an enum
-            for one in permissions
+            auth_pb2.Permission(
+                permType=permission.grant, key=permission.key, range_end=permission.range_end
+            )  # type: ignore[arg-type]  # the number of an enum
+            for permission in permissions
         ]
         role = auth_pb2.Role(name=name, keyPermission=granted)
         roles.append((name, role.SerializeToString()))
@@ -135,7 +139,7 @@ def auth_buckets(users: Users) -> dict[bytes, list[Item]]:
 
 def lease_bucket(store: Store) -> Callable[[], ItemBatches]:
     """Return the bucket of the store's current leases."""
-    leases = sorted((one.id % 2**64, one.ttl_s, one.remaining_s) for one in store.leases)
+    leases = sorted((lease.id % 2**64, lease.ttl_s, lease.remaining_s) for lease in store.leases)
     return lambda: _lease_parts(leases)
 
 

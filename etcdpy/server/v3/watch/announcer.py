@@ -57,7 +57,11 @@ class Audience:
             self.is_outdated = False
         count = min(WATCHERS_PER_SLICE, len(self.unvisited))
         visited = [self.unvisited.pop() for _ in range(count)]
-        return [(one, one.watcher) for one in visited if one.wants_progress and one.is_current]
+        return [
+            (subscription, subscription.watcher)
+            for subscription in visited
+            if subscription.wants_progress and subscription.is_current
+        ]
 
 
 class Announcer:

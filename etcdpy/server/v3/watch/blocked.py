@@ -239,16 +239,16 @@ class BlockedWatches:
         """Send a watch's oldest deliveries as one, and return their number."""
         backlog = self._buffered[watch]
         count = _joinable_count(backlog)
-        taken = backlog[:count]
+        deliveries = backlog[:count]
         del backlog[:count]
         if backlog:
             self._buffered.move_to_end(watch)
         else:
             self._discard(watch)
-        for delivery in taken:
+        for delivery in deliveries:
             self._release(delivery)
-        last = taken.pop()
-        watch.deliver(last.preceded_by(taken) if taken else last)
+        last = deliveries.pop()
+        watch.deliver(last.preceded_by(deliveries) if deliveries else last)
         return count
 
     def _hold(self, delivery: Delivery) -> bool:
@@ -267,7 +267,7 @@ class BlockedWatches:
             self._holders[delivery] = count
             return
         allocations = _allocations_of(delivery)
-        self._ahead_bytes -= sum(each.size_bytes for each in allocations)
+        self._ahead_bytes -= sum(allocation.size_bytes for allocation in allocations)
         self.memory.release(allocations)
 
 

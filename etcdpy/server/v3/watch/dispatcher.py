@@ -75,7 +75,7 @@ class Delivery:
 
     def preceded_by(self, earlier: list["Delivery"]) -> "Delivery":
         """Return one delivery with the events of a watcher's earlier deliveries, then these."""
-        events = [event for each in (*earlier, self) for event in each.batch.events]
+        events = [event for delivery in (*earlier, self) for event in delivery.batch.events]
         return self._with_events(events, earlier[0].batch.since)
 
     def _with_events(self, events: list[bytes], since: int) -> "Delivery":
@@ -263,8 +263,8 @@ class Dispatcher:
             if first in mergeable and mergeable[first].try_merge(batch):
                 return
         delivery = Delivery(batch, is_history)
-        listeners: list[Listener] = [one.owner for one in batch.watchers]  # type: ignore[misc]
-        self.queue.add(delivery, [one.lane for one in listeners])
+        listeners: list[Listener] = [watcher.owner for watcher in batch.watchers]  # type: ignore[misc]
+        self.queue.add(delivery, [listener.lane for listener in listeners])
         self._metrics.waiting_count += len(listeners)
         if is_history:
             self._history_bytes += batch.size_bytes

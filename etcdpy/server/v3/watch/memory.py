@@ -262,8 +262,8 @@ class StreamMemory:
         At the limit, a stream that holds nothing may still share the first of the allocations.
         """
         memory = self._memory
-        for each in (memory.held, memory.held.parts.get(self._call.sender)):
-            if each and each.is_full and (self.held_bytes or allocations[0] not in each.counts):
+        for total in (memory.held, memory.held.parts.get(self._call.sender)):
+            if total and total.is_full and (self.held_bytes or allocations[0] not in total.counts):
                 memory.check_later()
                 return False
         for allocation in allocations:

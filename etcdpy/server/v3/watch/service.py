@@ -269,12 +269,18 @@ class WatchStream:
             self._call.abort_with_error(error)
 
     def _synced_watchers(self) -> set[Watcher | None]:
-        return {each.watcher for each in self._subscriptions.values() if each.is_current}
+        return {
+            subscription.watcher
+            for subscription in self._subscriptions.values()
+            if subscription.is_current
+        }
 
     def _send_progress(self, revision: int) -> None:
         """Send a progress response if every watch has been sent all events up to `revision`."""
         subscriptions = self._subscriptions.values()
-        if subscriptions and all(each.may_report(revision) for each in subscriptions):
+        if subscriptions and all(
+            subscription.may_report(revision) for subscription in subscriptions
+        ):
             self._send_stream_response(revision)
 
     def _schedule_progress(self) -> None:
