@@ -43,19 +43,21 @@ async def discover_endpoints(
     Validation is skipped if `is_insecure` is true.
     Raises: StartError if the domain has no records.
     """
-    found = await _lookup_urls(domain, service_name)
-    fields: dict[str, Any] = {"srv_server": domain, "endpoints": [*found]}
+    records = await _lookup_urls(domain, service_name)
+    fields: dict[str, Any] = {"srv_server": domain, "endpoints": [*records]}
     log.info("discovered cluster from SRV", extra=logs.fields(**fields))
     if is_insecure:
-        return found
+        return records
     log.info("validating discovered SRV endpoints", extra=logs.fields(**fields))
     try:
         tls = ClientTls(TlsSettings(trusted_ca_file=trusted_ca_file, server_name=domain))
         tls.check()
-        problems = await asyncio.gather(*(_validate(url, r, tls) for url, r in found.items()))
+        problems = await asyncio.gather(*(_validate(url, r, tls) for url, r in records.items()))
     except TlsError as error:
-        problems = [str(error)] * len(found)
-    valid = {url: found[url] for url, problem in zip(found, problems, strict=True) if not problem}
+        problems = [str(error)] * len(records)
+    valid = {
+        url: records[url] for url, problem in zip(records, problems, strict=True) if not problem
+    }
     fields = {"srv_server": domain, "endpoints": [*valid]}
     reasons = ",".join(dict.fromkeys(filter(None, problems)))
     if reasons:
@@ -68,20 +70,20 @@ async def discover_endpoints(
 
 async def _lookup_urls(domain: str, service_name: str) -> dict[str, Record]:
     """Return the domain's SRV records, keyed by URL. Raises: StartError."""
-    found: dict[str, Record] = {}
+    records: dict[str, Record] = {}
     errors = []
     for is_tls in (True, False):
         service = srv.service_of(_SERVICE, service_name, is_tls=is_tls)
         scheme = "https" if is_tls else "http"
         try:
             for record in await srv.lookup_srv(service, domain):
-                found[f"{scheme}://{record.address}"] = record
+                records[f"{scheme}://{record.address}"] = record
         except NameLookupError as error:
             errors.append(str(error))
     if len(errors) == 2:
         text = f"dns lookup errors: {errors[0]} and {errors[1]}"
         raise StartError(text, is_on_stdout=False)
-    return found
+    return records
 
 
 async def _validate(url: str, record: Record, tls: ClientTls) -> str:

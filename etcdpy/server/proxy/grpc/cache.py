@@ -122,12 +122,15 @@ class RangeCache:
         for key in keys:
             for entry in list(self._by_key.get(key, ())):
                 self._drop(entry)
-        for entry in [one for one in self._ranges if _overlap(one.interval, interval)]:
+        for entry in [cached for cached in self._ranges if _overlap(cached.interval, interval)]:
             self._drop(entry)
 
     def compact(self, revision: int) -> None:
         """Drop all entries for revisions that have been compacted."""
-        for entry in [*self._ranges, *(one for each in self._by_key.values() for one in each)]:
+        for entry in [
+            *self._ranges,
+            *(cached for entries in self._by_key.values() for cached in entries),
+        ]:
             if 0 < entry.revision < revision:
                 self._drop(entry)
 

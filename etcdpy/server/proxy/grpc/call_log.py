@@ -39,7 +39,7 @@ _CANCELED: Final = Status(Code.CANCELED, "context canceled")
 def logged(methods: Mapping[bytes, Method], port: InProcessServer) -> dict[bytes, Method]:
     """Return methods that log each call and relay it to `port`, which serves `methods`."""
     numbers = count(1)
-    return {path: _Logged(path.decode(), one, port, numbers) for path, one in methods.items()}
+    return {path: _Logged(path.decode(), method, port, numbers) for path, method in methods.items()}
 
 
 @dataclass(slots=True)
@@ -65,8 +65,8 @@ class _Logged(Method):
         self._path = path
         self._port = port
         self._numbers = numbers
-        shown = (one for one in METHODS.values() if not one.path.startswith(_AUTH))
-        self._target = next((one for one in shown if one.path == path), None)
+        shown = (target for target in METHODS.values() if not target.path.startswith(_AUTH))
+        self._target = next((target for target in shown if target.path == path), None)
 
     def on_message(self, call: Call, message: bytes) -> None:
         """Log a request and relay it."""

@@ -65,16 +65,16 @@ class Registry:
 
     async def list_members(self) -> list[rpc_pb2.Member]:
         """Return the proxies as members. Raises: RpcError."""
-        found = []
+        registered = []
         if self._prefix:
             begin = f"{self._prefix}/".encode()
             request = rpc_pb2.RangeRequest(key=begin, range_end=begin[:-1] + b"0")
             response = message_of(await self._call("KV/Range", request.SerializeToString()))
-            found = [
+            registered = [
                 _member_of(pair.value) for pair in rpc_pb2.RangeResponse.FromString(response).kvs
             ]
         own = rpc_pb2.Member(name=socket.gethostname(), clientURLs=[self._address])
-        return [member for member in found if member is not None] or [own]
+        return [member for member in registered if member is not None] or [own]
 
     @property
     def _key(self) -> str:

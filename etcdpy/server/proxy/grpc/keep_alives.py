@@ -201,7 +201,7 @@ class _SharedStream:
         self._renewals = {
             lease: renewal
             for lease, renewal in self._renewals.items()
-            if not all(each.stream.call.is_over for each in renewal.current + renewal.later)
+            if not all(request.stream.call.is_over for request in renewal.current + renewal.later)
         }
 
     def _fail(self, error: RpcError) -> None:

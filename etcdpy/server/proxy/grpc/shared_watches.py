@@ -364,7 +364,7 @@ class SharedWatches:
     @property
     def watchers_count(self) -> int:
         """The number of client watches that share them."""
-        return sum(len(one.watchers) for group in self._by_keys.values() for one in group)
+        return sum(len(shared.watchers) for group in self._by_keys.values() for shared in group)
 
     @property
     def revision(self) -> int:

@@ -242,9 +242,11 @@ class WatchStream:
         revision = min((shared.delivered_revision for shared in self._shared_watches()), default=0)
         watchers = self._watchers.values()
         count, self._progress_count = self._progress_count, 0
-        if not revision or any(one.is_blocked or revision < one.start_revision for one in watchers):
+        if not revision or any(
+            watcher.is_blocked or revision < watcher.start_revision for watcher in watchers
+        ):
             return
-        if all(revision >= one.sent_revision for one in watchers):
+        if all(revision >= watcher.sent_revision for watcher in watchers):
             for _ in range(count):
                 self._respond(revision)
         elif attempt_count:
@@ -252,7 +254,7 @@ class WatchStream:
             self._request_progress(attempt_count)
 
     def _shared_watches(self) -> set[SharedWatch]:
-        return {one.shared for one in self._watchers.values() if one.shared is not None}
+        return {watcher.shared for watcher in self._watchers.values() if watcher.shared is not None}
 
 
 def _remove_in_slices(watchers: dict[int, Watcher]) -> None:

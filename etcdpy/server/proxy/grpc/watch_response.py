@@ -124,10 +124,10 @@ class ParsedWatchResponse:
         """Return the encoded events from revision `since` on, for a watcher with these options."""
         if since > self.first:
             return [*self._select(since, options)]
-        found = self._bodies.get(options)
-        if found is None:
-            found = self._bodies[options] = [*self._select(since, options)]
-        return found
+        events = self._bodies.get(options)
+        if events is None:
+            events = self._bodies[options] = [*self._select(since, options)]
+        return events
 
     def _select(self, since: int, options: int) -> Iterator[bytes]:
         unwanted = {False: options & NO_PUTS, True: options & NO_DELETES}

@@ -40,13 +40,13 @@ async def resolve_endpoints_and_listen(settings: Settings) -> tuple[list[Record]
     """
     records: list[Record] = []
     if settings.discovery_srv:
-        found = await discover_endpoints(
+        discovered = await discover_endpoints(
             settings.discovery_srv,
             settings.discovery_srv_name,
             settings.trusted_ca_file,
             is_insecure=settings.insecure_discovery,
         )
-        records = [*found.values()]
+        records = [*discovered.values()]
     records = records or [_parse_endpoint(text) for text in settings.endpoints]
     try:
         listen = split_host_port(settings.listen_addr)

@@ -84,10 +84,10 @@ class Director:
 
     def available(self, now_s: float) -> list[Endpoint]:
         """Return the available endpoints in the order in which to try them."""
-        found = [endpoint for endpoint in self._endpoints if now_s >= endpoint.failed_until_s]
+        endpoints = [endpoint for endpoint in self._endpoints if now_s >= endpoint.failed_until_s]
         if self.hanging:
-            found.sort(key=lambda endpoint: endpoint.url in self.hanging)
-        return found
+            endpoints.sort(key=lambda endpoint: endpoint.url in self.hanging)
+        return endpoints
 
     def has(self, url: str) -> bool:
         """Return whether a member still advertises this URL."""

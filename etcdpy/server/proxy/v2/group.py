@@ -243,11 +243,11 @@ class Group:
         """Keep only the waits without an index, and return whether there are any."""
         assert self._newest is not None
         histories = [self._newest] if backfill is None else []
-        for one in tuple(self._backfills) if backfill is None else (backfill,):
-            self._reject_all(one.take_waiting(), error)
-            histories.append(one.history)
+        for affected in tuple(self._backfills) if backfill is None else (backfill,):
+            self._reject_all(affected.take_waiting(), error)
+            histories.append(affected.history)
         self._members.stats.shared_aborted_count += sum(
-            one.abort_if_resumable() for one in histories
+            history.abort_if_resumable() for history in histories
         )
         if backfill is None:
             self._accepted = None  # so that a new client is not served from the history alone
@@ -285,16 +285,18 @@ class Group:
                     watch.reject(error)
             return False
         backfill.open(opened)
-        found: list[tuple[int, bytes]] = []
-        await opened.read_events(lambda index, body: found.append((index, body)))
+        events: list[tuple[int, bytes]] = []
+        await opened.read_events(lambda index, body: events.append((index, body)))
         newest = self._newest
         assert newest is not None
-        if found and found[0][0] < newest.low:
+        if events and events[0][0] < newest.low:
             self._members.stats.shared_events_count += 1
-            is_past_only = self._key.is_past_only(found[0][1])
-            self._members.stats.shared_sent_count += older.add(*found[0], is_past_only=is_past_only)
+            is_past_only = self._key.is_past_only(events[0][1])
+            self._members.stats.shared_sent_count += older.add(
+                *events[0], is_past_only=is_past_only
+            )
             return backfill.watchers_count > 0
-        if found:
+        if events:
             newest.absorb(older)
             return False
         return backfill.watchers_count > 0  # the connection was lost, so try again

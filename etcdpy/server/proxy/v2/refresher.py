@@ -60,17 +60,17 @@ class Refresher:
         If no member responds, the proxy has no endpoints until the next refresh.
         """
         try:
-            found = await self._fetch(self._peer_urls)
+            cluster = await self._fetch(self._peer_urls)
         except UnknownClusterError as error:
             now_s = self._members.now_s()
             level = self._members.thinner.level_for("failed refreshes", now_s, logging.WARNING)
             main_log.log(level, "proxy: %s", error)
             self._members.director.refresh(())
             return
-        await self._save(found.peer_urls)
-        self._members.director.refresh(found.client_urls)
-        self._members.upstream.forget_idle(set(found.client_urls))
-        if found.client_urls and not self._is_found:
+        await self._save(cluster.peer_urls)
+        self._members.director.refresh(cluster.client_urls)
+        self._members.upstream.forget_idle(set(cluster.client_urls))
+        if cluster.client_urls and not self._is_found:
             self._is_found = True
             log.info("endpoints found %s", go_strings(e.url for e in self._members.available()))
 

@@ -32,7 +32,9 @@ class ResponseHead(NamedTuple):
 
     def find(self, name: bytes) -> bytes | None:
         """Return the value of the first header with this lower-case name, or None."""
-        return next((value for found, value in self.fields if found.lower() == name), None)
+        return next(
+            (value for field_name, value in self.fields if field_name.lower() == name), None
+        )
 
 
 class BadResponseError(Exception):

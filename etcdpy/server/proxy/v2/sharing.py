@@ -170,7 +170,7 @@ class SharedWatch:
     def _catch_up(self, watcher: Watcher) -> None:
         """Send a watcher the events in the history from its position on."""
         at = bisect_left(self._indexes, watcher.position)
-        later = (self._events[one] for one in range(at, len(self._events)))
+        later = (self._events[position] for position in range(at, len(self._events)))
         wanted = (event for event in later if not (event.is_past_only and _is_live(watcher)))
         events = list(islice(wanted, None if watcher.is_stream else 1))
         if not events:
