@@ -177,9 +177,11 @@ class DiskSpace:
         return self._measure()
 
     def _measure(self) -> dict[str, Volume]:
-        found = {name: self._reserves.find(path) for name, path in self._paths.items()}
+        volumes = {name: self._reserves.find(path) for name, path in self._paths.items()}
         # Some network and user-space file systems report no sizes at all.
-        return {name: each for name, each in found.items() if each and each.capacity_bytes}
+        return {
+            name: volume for name, volume in volumes.items() if volume and volume.capacity_bytes
+        }
 
     def _on_drawn(self, drawn: Volume) -> None:
         """Act at once, because clients can use up a reserve between two measurements."""
@@ -191,7 +193,9 @@ class DiskSpace:
         )
 
     def _wanted_bytes(self, volume: Volume) -> int:
-        names = [name for name, each in self.volumes.items() if each.directory == volume.directory]
+        names = [
+            name for name, other in self.volumes.items() if other.directory == volume.directory
+        ]
         return reserve_bytes_for(
             self._footprint(), volume.capacity_bytes, is_wal_only=names == [WAL]
         )

@@ -58,8 +58,8 @@ class Importer:
 
     def _newest_snapshot_bytes(self) -> int:
         files = self._snapshots.files
-        for found in self._snapshots.listing().snapshots[:1]:
-            handle = files.open(found.path)
+        for snapshot in self._snapshots.listing().snapshots[:1]:
+            handle = files.open(snapshot.path)
             try:
                 return files.size(handle)
             finally:
@@ -84,14 +84,14 @@ def remove_old_snapshots(snapshots: Snapshots) -> bool:
 
     Return whether none is left. Raises: FatalError on a disk error.
     """
-    own = [found for found in snapshots.listing().snapshots if not found.is_received]
-    levels = {found: level for found in own if (level := snapshots.find_level(found))}
-    old = [found for found, level in levels.items() if level < V3_ENGINE]
+    own = [snapshot for snapshot in snapshots.listing().snapshots if not snapshot.is_received]
+    levels = {snapshot: level for snapshot in own if (level := snapshots.find_level(snapshot))}
+    old = [snapshot for snapshot, level in levels.items() if level < V3_ENGINE]
     if old and len(levels) - len(old) < SNAPSHOTS_KEPT:
         return False
-    for found in old:
-        with fatal_on_os_error("remove", found.path), suppress(FileNotFoundError):
-            snapshots.files.unlink(found.path)
+    for snapshot in old:
+        with fatal_on_os_error("remove", snapshot.path), suppress(FileNotFoundError):
+            snapshots.files.unlink(snapshot.path)
     return True
 
 

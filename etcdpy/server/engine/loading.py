@@ -87,16 +87,16 @@ def hold_snapshots(
     if level >= V3_ENGINE and store is not None:
         held.append(hold_files(directory, index, store.engine.files))
         # A snapshot that Raft ignored may still be here, but its files are not.
-        own = [found for found in snapshots.listing().snapshots if not found.is_received]
-        older = [found for found in own if found.index < index]
-        for found in older[:1] if directory.find_unused() else ():
+        own = [snapshot for snapshot in snapshots.listing().snapshots if not snapshot.is_received]
+        older = [snapshot for snapshot in own if snapshot.index < index]
+        for previous in older[:1] if directory.find_unused() else ():
             with (
                 suppress(CorruptSnapshotError),
-                SnapshotReader(snapshots.files, found.path, snapshots.store_id) as reader,
+                SnapshotReader(snapshots.files, previous.path, snapshots.store_id) as reader,
             ):
                 named = {state.number for state in read_manifest(reader)}
                 numbers = named.intersection(directory.find_unused())
-                held.insert(0, hold_numbers(directory, found.index, numbers))
+                held.insert(0, hold_numbers(directory, previous.index, numbers))
     directory.remove_unused()
     files = store.engine.files if store is not None and level >= V3_ENGINE else []
     for file in files:

@@ -72,9 +72,9 @@ def rebuild_index(
     """
 
     def successors() -> Iterator[Successor | None]:
-        for each in later:
+        for later_state in later:
             try:
-                yield from read_successors(directory, each)
+                yield from read_successors(directory, later_state)
             except DamagedFileError:  # it is rebuilt next
                 yield None
 
@@ -88,7 +88,9 @@ def rebuild_index(
         if not builder.is_complete:
             directory.rebuilt[name] = Rebuilt(bytes(builder.data), detail)
             known = [*states[:-1], state._replace(version_count=builder.version_count)]
-            earlier = chain.from_iterable(read_index(directory, each) for each in known)
+            earlier = chain.from_iterable(
+                read_index(directory, known_state) for known_state in known
+            )
             builder.derive(earlier, clues)
     except ValueError as error:
         directory.rebuilt.pop(name, None)

@@ -80,15 +80,15 @@ class Repairer:
 
     def recover(self, record: Record) -> bytes:
         """Implements `mvcc.engine.damage.Recover`, asking the peers once. Raises: FatalError."""
-        found = self._recover_locally(record)
-        if isinstance(found, Unreadable) and not found.reason:
+        version = self._recover_locally(record)
+        if isinstance(version, Unreadable) and not version.reason:
             with self._asking_lock:
-                found = self._recover_locally(record)  # another thread may have asked meanwhile
-                if isinstance(found, Unreadable) and not found.reason:
-                    found = self._fetch(found)
-        if isinstance(found, Unreadable):
-            raise new_unreadable_error(self._directory, found)
-        return found
+                version = self._recover_locally(record)  # another thread may have asked meanwhile
+                if isinstance(version, Unreadable) and not version.reason:
+                    version = self._fetch(version)
+        if isinstance(version, Unreadable):
+            raise new_unreadable_error(self._directory, version)
+        return version
 
     def retry(self, record: Record) -> bool:
         """Ask the peers again for an unreadable version; return whether it is readable now.
@@ -96,14 +96,14 @@ class Repairer:
         Raises: FatalError.
         """
         with self._asking_lock:
-            found = self._unreadable.get(record)
-            return found is None or not isinstance(self._fetch(found), Unreadable)
+            unreadable = self._unreadable.get(record)
+            return unreadable is None or not isinstance(self._fetch(unreadable), Unreadable)
 
     def read_for_peer(self, record: Record) -> bytes | None:
         """Return a verified version, or None without an intact local copy. Raises: FatalError."""
         data = self._read(record)
-        found = record.decode(data) or self._recover_locally(record)
-        return None if isinstance(found, Unreadable) else found
+        version = record.decode(data) or self._recover_locally(record)
+        return None if isinstance(version, Unreadable) else version
 
     def restore_from_cache(self, record: Record, version: bytes) -> None:
         """Write a version that is damaged on disk but intact in memory. Raises: FatalError."""
@@ -129,8 +129,8 @@ class Repairer:
             if copy is not None:
                 self._write(record, entry, copy)
                 return copy.version
-            found = self._unreadable[record] = Unreadable(remains, time.monotonic())
-            return found
+            unreadable = self._unreadable[record] = Unreadable(remains, time.monotonic())
+            return unreadable
 
     def _find_copy(self, remains: Remains, stored: bytes) -> _Copy | None:
         version = remains.find_intact(stored)

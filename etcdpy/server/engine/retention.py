@@ -54,7 +54,7 @@ class Retention:
     def add_snapshot(self, held: HeldFiles) -> None:
         """Record a durable snapshot. It may be older than one that was received meanwhile."""
         self._held.append(held)
-        self._held.sort(key=lambda each: each.log_index)
+        self._held.sort(key=lambda held: held.log_index)
         del self._held[:-SNAPSHOTS_KEPT]
         self._saved_s = time.monotonic()
 
