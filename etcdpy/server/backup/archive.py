@@ -35,17 +35,17 @@ class Archive:
         """Return the segments that begin at the index `first_min` or later."""
         after = objects.segments_from(timeline, first_min)
         listed = self.target.list_objects(f"{timeline}/{objects.LOG}", after)
-        return list(filter(None, (objects.read_segment_name(*one[:2]) for one in listed)))
+        return list(filter(None, (objects.read_segment_name(*stored[:2]) for stored in listed)))
 
     def list_checkpoints(self, timeline: str) -> list[CheckpointInfo]:
         """Return the checkpoints in log order."""
         listed = self.target.list_objects(f"{timeline}/{objects.CHECKPOINTS}")
-        return list(filter(None, (objects.read_checkpoint_name(one.name) for one in listed)))
+        return list(filter(None, (objects.read_checkpoint_name(stored.name) for stored in listed)))
 
     def list_chunks(self, timeline: str) -> dict[str, Listed]:
         """Return the chunks by digest."""
         listed = self.target.list_objects(f"{timeline}/{objects.CHUNKS}")
-        return {one.name.rpartition("/")[2]: one for one in listed}
+        return {chunk.name.rpartition("/")[2]: chunk for chunk in listed}
 
     def read_catalog(self, timeline: str) -> Catalog:
         """List a whole timeline."""

@@ -81,12 +81,12 @@ class S3Target:
         name = ""
         is_sorted = True
         for page in self._pages(f"{folder}/", self._prefix + after if is_inside else ""):
-            for found in page.get("Contents", ()):
-                previous, name = name, found["Key"].removeprefix(self._prefix)
+            for stored in page.get("Contents", ()):
+                previous, name = name, stored["Key"].removeprefix(self._prefix)
                 is_sorted &= previous < name
                 # Web consoles create an empty object for each folder.
                 if name > after and not (before and name >= before) and not name.endswith("/"):
-                    heappush(heap, Listed(name, found["Size"], found["LastModified"].timestamp()))
+                    heappush(heap, Listed(name, stored["Size"], stored["LastModified"].timestamp()))
             if is_sorted and before and name >= before:
                 break
         while heap:
@@ -96,13 +96,19 @@ class S3Target:
 
     def has_objects(self, folder: str) -> bool:
         """Return whether `folder` has an object, without reading the pages after the first one."""
-        found = (one for page in self._pages(f"{folder}/", "") for one in page.get("Contents", ()))
-        return any(not one["Key"].endswith("/") for one in found)
+        contents = (
+            stored for page in self._pages(f"{folder}/", "") for stored in page.get("Contents", ())
+        )
+        return any(not stored["Key"].endswith("/") for stored in contents)
 
     def list_folders(self) -> list[str]:
         """Return the top-level folders in order."""
-        prefixes = (one for page in self._pages("", "") for one in page.get("CommonPrefixes", ()))
-        return sorted({one["Prefix"].removeprefix(self._prefix).rstrip("/") for one in prefixes})
+        prefixes = (
+            prefix for page in self._pages("", "") for prefix in page.get("CommonPrefixes", ())
+        )
+        return sorted(
+            {prefix["Prefix"].removeprefix(self._prefix).rstrip("/") for prefix in prefixes}
+        )
 
     def delete(self, names: Sequence[str]) -> None:
         """Remove objects in batches. A batch in which any object fails is the last one."""
@@ -123,7 +129,11 @@ class S3Target:
                     return False
                 raise
         # S3 reports the errors of single objects in a successful response.
-        errors = [one for one in response.get("Errors", ()) if one.get("Code") != s3_errors.MISSING]
+        errors = [
+            failure
+            for failure in response.get("Errors", ())
+            if failure.get("Code") != s3_errors.MISSING
+        ]
         if errors:
             self._clients.is_in_doubt = True  # newer credentials may have the permission
             others = f" and {len(errors) - 1} more objects" if len(errors) > 1 else ""
@@ -213,10 +223,10 @@ class _ClientCache:
         if self._client is None or (used and used.method in _FILE_METHODS):
             return False
         try:
-            found = self._session.get_component("credential_provider").load_credentials()
-            if found is None or used is None:
-                return found is not used
-            return bool(found.get_frozen_credentials() != used.get_frozen_credentials())
+            current = self._session.get_component("credential_provider").load_credentials()
+            if current is None or used is None:
+                return current is not used
+            return bool(current.get_frozen_credentials() != used.get_frozen_credentials())
         except (BotoCoreError, ClientError):  # a session cannot assume a profile's role twice
             return True
 
@@ -253,8 +263,8 @@ def _start_after(page: dict[str, Any]) -> dict[str, str]:
     if token := page.get("NextContinuationToken"):
         return {"ContinuationToken": token}
     # The server has only the first version of ListObjects, and may have ignored the difference.
-    names = [one["Key"] for one in page.get("Contents", ())]
-    names += [one["Prefix"] for one in page.get("CommonPrefixes", ())]
+    names = [stored["Key"] for stored in page.get("Contents", ())]
+    names += [prefix["Prefix"] for prefix in page.get("CommonPrefixes", ())]
     return {"Marker": max(names)} if names else {}
 
 

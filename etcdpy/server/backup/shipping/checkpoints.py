@@ -69,17 +69,17 @@ class Checkpointer:
         progress = self._progress
         log_end = progress.log_end.log_index
         timeline = progress.timeline
-        found = await context.checkpoint_worker.run_limited(
+        inspection = await context.checkpoint_worker.run_limited(
             inspect, context.archive, timeline, log_end, progress.inventory
         )
-        progress.is_overtaken = found.last_index > context.replica.status.applied
-        self._newest_index = found.newest_index
-        if _mark_of(found.checkpoint) != _mark_of(self._newest):
-            self._start_from(found.checkpoint)
-            self._set_newest(found.checkpoint)
-            progress.log_bytes = sum(one.size_bytes for one in found.segments)
-        self._uploader.keep_only(found.chunks)
-        mark = _mark_of(found.usable)
+        progress.is_overtaken = inspection.last_index > context.replica.status.applied
+        self._newest_index = inspection.newest_index
+        if _mark_of(inspection.checkpoint) != _mark_of(self._newest):
+            self._start_from(inspection.checkpoint)
+            self._set_newest(inspection.checkpoint)
+            progress.log_bytes = sum(segment.size_bytes for segment in inspection.segments)
+        self._uploader.keep_only(inspection.chunks)
+        mark = _mark_of(inspection.usable)
         expected = progress.checkpoint
         if expected is not None and (mark is None or mark.log_index < expected.log_index):
             context.note_damage(
@@ -87,15 +87,16 @@ class Checkpointer:
                 " uploading a new one"
             )
             progress.note_loss()
-            if not found.newest_index:
+            if not inspection.newest_index:
                 context.counters.wipe = running_loop().time(), log_end
         if mark != progress.checkpoint:
             progress.set_checkpoint(mark)
-        if mark is not None and found.missing_index > progress.log_start:
+        if mark is not None and inspection.missing_index > progress.log_start:
             context.note_damage(
-                f"timeline {timeline} lacks entry {found.missing_index}; uploading a new checkpoint"
+                f"timeline {timeline} lacks entry {inspection.missing_index};"
+                " uploading a new checkpoint"
             )
-            progress.note_gap(found.missing_index)
+            progress.note_gap(inspection.missing_index)
 
     def _start_from(self, checkpoint: Checkpoint | None) -> None:
         self._uploader = Uploader(self._context, self._progress)
@@ -109,7 +110,7 @@ class Checkpointer:
         # A time in the future is wrong too, and must not postpone the next checkpoint.
         age_ms = abs(self._context.now_ms() - checkpoint.time_ms)
         self._newest_s = running_loop().time() - age_ms / 1000
-        chunks = {chunk_name(self._progress.timeline, one) for one in checkpoint.chunks}
+        chunks = {chunk_name(self._progress.timeline, chunk_id) for chunk_id in checkpoint.chunks}
 
         def is_needed(name: str) -> bool:
             segment = read_segment_name(name, 0)

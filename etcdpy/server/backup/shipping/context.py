@@ -97,7 +97,9 @@ class Context:
         """Record that the state as it is now becomes a snapshot, unless that fails."""
         mark = self.mark()
         saved = self.find_snapshot()
-        self._captures = {one.log_index: one for one in (saved, mark) if one is not None}
+        self._captures = {
+            capture.log_index: capture for capture in (saved, mark) if capture is not None
+        }
 
     def find_snapshot(self) -> Mark | None:
         """Return the mark of the newest snapshot, if the member has taken it since it started.

@@ -32,7 +32,9 @@ def inspect(archive: Archive, timeline: str, log_end: int, inventory: Inventory)
     """Inspect a timeline whose log should reach the index `log_end`. Raises: BackupError."""
     checkpoints = archive.list_checkpoints(timeline)
     listed = archive.list_chunks(timeline).items()
-    chunks = {chunk for chunk, one in listed if inventory.is_sound(one.name, one.size_bytes)}
+    chunks = {
+        chunk for chunk, stored in listed if inventory.is_sound(stored.name, stored.size_bytes)
+    }
     if not checkpoints:
         return Inspection(chunks)
     index = end = last_index = checkpoints[-1].log_index

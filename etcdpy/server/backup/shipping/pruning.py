@@ -37,7 +37,7 @@ class Pruner:
         now_ms = context.now_ms()
         cutoff_ms = self._horizon.cutoff_ms(now_ms, _steady_ms())
         recorded = filter(is_timeline_id, find_lineage(context.replica.tree))
-        lineage = [one for one in recorded if one != self._timeline]
+        lineage = [timeline for timeline in recorded if timeline != self._timeline]
         lineage.append(self._timeline)
         for timeline, successor in zip(lineage, [*lineage[1:], ""], strict=True):
             try:

@@ -127,7 +127,7 @@ async def _record_lineage(context: Context, *timelines: str) -> None:
     """Add timelines to those whose expired objects the cluster removes."""
     replica = context.replica
     lineage = find_lineage(replica.tree)
-    if new := [one for one in timelines if one and one not in lineage]:
+    if new := [timeline for timeline in timelines if timeline and timeline not in lineage]:
         await context.propose(set_lineage([*lineage, *new], replica.clock.now_ns()))
 
 

@@ -70,11 +70,11 @@ def find_expired(
     else:
         return None
     index = base.log_index
-    before = [one for one in checkpoints if one.log_index < index]
+    before = [checkpoint for checkpoint in checkpoints if checkpoint.log_index < index]
     unused = _find_unused(archive, chunks, base, checkpoints[len(before) :])
     segments = segments_from(archive, timeline, 0, index + 1)  # any it omits expire next time
     names = Catalog(timeline, [*before, info], segments).expired(cutoff_ms)
-    names += [objects.chunk_name(timeline, one) for one in sorted(unused)]
+    names += [objects.chunk_name(timeline, chunk_id) for chunk_id in sorted(unused)]
     return Expired(base, names) if names else None
 
 
@@ -96,7 +96,9 @@ def _before_cutoff(
 def _find_unused(
     archive: Archive, chunks: set[str], base: Checkpoint, kept: list[CheckpointInfo]
 ) -> set[str]:
-    unused = {one for one in chunks if 0 < objects.index_in(one) < base.log_index} - base.chunks
+    unused = {
+        chunk_id for chunk_id in chunks if 0 < objects.index_in(chunk_id) < base.log_index
+    } - base.chunks
     for info in kept:
         if not unused:
             break

@@ -84,10 +84,10 @@ class Shipper:
         self._timers.stop()
         self.access.stop()
         session = self._session
-        for one in filter(None, (session, self._previous)):
-            one.end(0 if is_abrupt else FLUSH_S)
-        for one in filter(None, (session, self._previous)):
-            await one.wait()
+        for ending_session in filter(None, (session, self._previous)):
+            ending_session.end(0 if is_abrupt else FLUSH_S)
+        for ending_session in filter(None, (session, self._previous)):
+            await ending_session.wait()
         status = self.status()
         if session is not None and status.lag_entries and not is_abrupt:
             log.warning(

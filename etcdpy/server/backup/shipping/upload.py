@@ -65,7 +65,7 @@ class Uploader:
 
     def reuse(self, checkpoint: Checkpoint) -> None:
         """Reuse the chunks of the timeline's newest checkpoint, and no others."""
-        self._chunk_ids = {digest_in(one): one for one in checkpoint.chunks}
+        self._chunk_ids = {digest_in(chunk_id): chunk_id for chunk_id in checkpoint.chunks}
         self._lost_ids = {}
 
     def keep_only(self, chunks: Set[str]) -> None:

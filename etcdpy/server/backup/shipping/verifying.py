@@ -57,13 +57,15 @@ class Verifier:
         self.has_passed = False
         log_end = progress.log_end.log_index
         state_s = loop.time() - context.age_s_after(log_end)
-        found = await context.verify_worker.run_limited(
+        inspection = await context.verify_worker.run_limited(
             inspect, context.archive, progress.timeline, log_end, progress.inventory
         )
-        if found.usable is None or found.missing_index:
+        if inspection.usable is None or inspection.missing_index:
             progress.is_suspect = True
             return
-        names = _chunk_names(progress.timeline, found.usable) + [one.name for one in found.segments]
+        names = _chunk_names(progress.timeline, inspection.usable) + [
+            segment.name for segment in inspection.segments
+        ]
         self.has_passed = await self._verify(names)
         if self.has_passed:
             context.counters.verified_ms = context.now_ms() - int((loop.time() - state_s) * 1000)
