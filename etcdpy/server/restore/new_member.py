@@ -182,4 +182,6 @@ def _salted(cluster: NewCluster, salt: bytes) -> NewCluster:
         return int.from_bytes(hashlib.sha256(member_id.to_bytes(8) + salt).digest()[:8])
 
     members = (replace(member, id=derive(member.id)) for member in cluster.initial_members)
-    return NewCluster(derive(cluster.local_id), tuple(sorted(members, key=lambda one: one.id)))
+    return NewCluster(
+        derive(cluster.local_id), tuple(sorted(members, key=lambda member: member.id))
+    )

@@ -128,10 +128,10 @@ class _BucketReader:
 
 def _read_info(data: bytes) -> V2Info:
     fields = json.loads(data)
-    found = fields.get("format") if type(fields) is dict else None
-    if found != FORMAT:
+    format_number = fields.get("format") if type(fields) is dict else None
+    if format_number != FORMAT:
         raise ValueError(
-            f"its format is {go_value(found):.20}, but this release reads format {FORMAT}"
+            f"its format is {go_value(format_number):.20}, but this release reads format {FORMAT}"
         )
     info = V2Info(**fields)
     if not all(isinstance(value, int) and 0 <= value < 2**63 for value in info):

@@ -224,13 +224,15 @@ def users_in(file: BoltFile, index: int) -> Users:
     users.revision = int.from_bytes(auth.get(b"authRevision", b"\1"), "big")
     for name, value in file.items(b"authRoles"):
         users.roles[name] = [
-            Permission(one.key, one.range_end, one.permType)
-            for one in auth_pb2.Role.FromString(value).keyPermission
+            Permission(permission.key, permission.range_end, permission.permType)
+            for permission in auth_pb2.Role.FromString(value).keyPermission
         ]
     for name, value in file.items(b"authUsers"):
-        found = auth_pb2.User.FromString(value)
-        user = User(name, found.password, index, has_no_password=found.options.no_password)
-        user.roles = [role.encode() for role in found.roles]
+        saved_user = auth_pb2.User.FromString(value)
+        user = User(
+            name, saved_user.password, index, has_no_password=saved_user.options.no_password
+        )
+        user.roles = [role.encode() for role in saved_user.roles]
         users.by_name[name] = user
     return users
 
@@ -254,9 +256,11 @@ def check_digest(path: Path) -> None:
                 raise ValueError("the file was truncated while it was being read")
             digest.update(data)
             left -= len(data)
-        found = file.read()
-    if found != digest.digest():
-        raise ValueError(f"expected sha256 {_decimal(found)}, got {_decimal(digest.digest())}")
+        saved_digest = file.read()
+    if saved_digest != digest.digest():
+        raise ValueError(
+            f"expected sha256 {_decimal(saved_digest)}, got {_decimal(digest.digest())}"
+        )
 
 
 def _decimal(digest: bytes) -> str:

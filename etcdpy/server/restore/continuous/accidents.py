@@ -118,14 +118,14 @@ class AccidentFinder:
 
     def add(self, entry: Changes, deletion: Deletion | None) -> None:
         """Take the next entry."""
-        found = dict[Kind, list[bytes]]()
+        keys_by_kind = dict[Kind, list[bytes]]()
         marked = set(entry.marked)
         for touch in entry.touches:
             self._writes[entry.api, touch.key] += touch.overwrites(entry.api)
             kind = Kind.DELETED if touch.key in marked else _kind_of(entry, touch)
             if kind is not None and not self._is_undo(entry, touch):
-                found.setdefault(kind, []).append(touch.key)
-        for kind, keys in found.items():
+                keys_by_kind.setdefault(kind, []).append(touch.key)
+        for kind, keys in keys_by_kind.items():
             self._add_step(Accident(entry, kind, keys, deletion))
         self._forget()
 
@@ -172,7 +172,7 @@ class AccidentFinder:
     def _forget(self) -> None:
         if len(self._steps) > _STEPS_MAX:
             likeliest = sorted(rank(self._steps), key=self._is_routine)[: _STEPS_MAX // 2]
-            self._steps = sorted(likeliest, key=lambda one: one.first)
+            self._steps = sorted(likeliest, key=lambda step: step.first)
         if len(self._writes) > 8 * _STEPS_MAX:
             self._writes = Counter(dict(self._writes.most_common(_STEPS_MAX)))
         if len(self._replaced) > _REPLACED_MAX:
@@ -181,15 +181,24 @@ class AccidentFinder:
 
 def rank(accidents: list[Accident]) -> list[Accident]:
     """Sort by size, the likeliest first. Runs of one shape and size share their likelihood."""
-    likes = {one: (_shape_of(one), one.key_count.bit_length()) for one in accidents}
-    counts = Counter(likes.values())
-    scores = {one: one.weight * one.key_count / counts[like] for one, like in likes.items()}
-    ranked = sorted(accidents, key=lambda one: (scores[one], one.last_ms), reverse=True)
+    groups = {
+        accident: (_shape_of(accident), accident.key_count.bit_length()) for accident in accidents
+    }
+    counts = Counter(groups.values())
+    scores = {
+        accident: accident.weight * accident.key_count / counts[group]
+        for accident, group in groups.items()
+    }
+    ranked = sorted(
+        accidents, key=lambda accident: (scores[accident], accident.last_ms), reverse=True
+    )
     # A busy directory must not fill the list, so each one's likeliest comes before any second.
-    best = {_shape_of(one): one for one in reversed(ranked)}
-    seconds = {*ranked} - {*best.values()}
-    minor = {one for one in seconds if one.is_weak or one.key_count == 1}
-    return sorted(ranked, key=lambda one: (one in minor, one.is_weak or one in seconds))
+    best = {_shape_of(accident): accident for accident in reversed(ranked)}
+    runners_up = {*ranked} - {*best.values()}
+    minor = {accident for accident in runners_up if accident.is_weak or accident.key_count == 1}
+    return sorted(
+        ranked, key=lambda accident: (accident in minor, accident.is_weak or accident in runners_up)
+    )
 
 
 def _kind_of(entry: Changes, touch: Touch) -> Kind | None:
@@ -235,5 +244,5 @@ def _with_parts(run: list[Accident]) -> Accident:
         if parts.setdefault(step.part_name, step) is not step:
             parts[step.part_name].extend(step)
     if len(parts) > 1 and not (whole.deletion and whole.deletion.has_namespace):
-        whole.parts = sorted(parts.values(), key=lambda one: -one.key_count)
+        whole.parts = sorted(parts.values(), key=lambda part: -part.key_count)
     return whole

@@ -63,8 +63,8 @@ def parse_calendar_text(text: str, now: datetime) -> tuple[datetime, int, tzinfo
     text = _LATE_HALF.sub(r"\2\1", " ".join(text.split()))
     clocks = list(_CLOCK.finditer(text))
     if not clocks and (words or weekdays):
-        found = f'"{text}" has no time of day; write it' if text else "add the time of day,"
-        raise ValueError(f'{found} as in "yesterday 14:30"')
+        advice_start = f'"{text}" has no time of day; write it' if text else "add the time of day,"
+        raise ValueError(f'{advice_start} as in "yesterday 14:30"')
     if len(clocks) != 1:
         raise unusable(clocks[1][0] if clocks else text)
     clock, nanoseconds = _read_clock(clocks[0])
@@ -102,15 +102,15 @@ def localize(wall: datetime, zone: tzinfo | None, abbreviation: str = "") -> dat
     """
     moments = [wall.replace(tzinfo=zone, fold=fold) for fold in (0, 1)]
     if zone is None:
-        moments = [datetime.fromtimestamp(one.timestamp()).astimezone() for one in moments]
+        moments = [datetime.fromtimestamp(moment.timestamp()).astimezone() for moment in moments]
     if abbreviation:
-        moments = [one for one in moments if one.tzname() == abbreviation]
+        moments = [moment for moment in moments if moment.tzname() == abbreviation]
         if not moments:
             raise ValueError(
                 f"{abbreviation} is not this machine's time zone on that date, and abbreviations"
                 " are ambiguous; replace it with an offset such as +01:00"
             )
-    if len({one.timestamp() for one in moments}) > 1:
+    if len({moment.timestamp() for moment in moments}) > 1:
         raise ValueError(
             "the clocks changed then, so the time is ambiguous; add an offset such as +01:00"
         )

@@ -203,13 +203,15 @@ class ChangeCollector:
     def _take_v2(self) -> list[Change]:
         tree = self._state.tree
         removed_count = self._node_count - tree.usage.keys if len(self._events) == 1 else 0
-        changes = [_change_of(one, removed_count) for one in self._events if self._concerns(one)]
-        self._touches = [touch for one in self._events for touch in self.tree_copy.apply(one)]
+        changes = [
+            _change_of(event, removed_count) for event in self._events if self._concerns(event)
+        ]
+        self._touches = [touch for event in self._events for touch in self.tree_copy.apply(event)]
         self._events.clear()
-        self._deleted = [one.key for one in changes if one.action != "put"]
+        self._deleted = [change.key for change in changes if change.action != "put"]
         self._had_path, self._node_count = tree.find_node(self._path) is not None, tree.usage.keys
-        if len(changes) > LISTED_DELETIONS_MAX and all(one.key_count for one in changes):
-            keys = sorted(one.key for one in changes)
+        if len(changes) > LISTED_DELETIONS_MAX and all(change.key_count for change in changes):
+            keys = sorted(change.key for change in changes)
             return [Change("v2", "expire", keys[0], keys[-1], len(keys))]
         return changes
 
@@ -252,9 +254,9 @@ def _keys_to_delete(entry: Entry) -> Iterator[tuple[str, bytes]]:
     data = entry.data[HEADER_BYTES:]
     if machine == keys_machine.NUMBER and data[0] in (v3.DELETE_RANGE, v3.TXN):
         request = v3.decode(data).request
-        for one in request.success if isinstance(request, TxnRequest) else [request]:
-            if isinstance(one, DeleteRangeRequest) and not one.range_end:
-                yield "v3", one.key
+        for operation in request.success if isinstance(request, TxnRequest) else [request]:
+            if isinstance(operation, DeleteRangeRequest) and not operation.range_end:
+                yield "v3", operation.key
     elif machine == tree_machine.NUMBER:
         command = v2.decode(data)
         if command.kind in (v2.CommandKind.DELETE, v2.CommandKind.COMPARE_AND_DELETE):

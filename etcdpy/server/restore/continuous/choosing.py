@@ -74,13 +74,17 @@ def choose_route(
     if point is None:
         catalog = choose_newest(catalogs)
         catalogs, point = [catalog], _end_of(url, catalog, catalogs)
-    found = (_find_route(one, (exact or {}).get(one.timeline, point)) for one in catalogs)
-    routes = [route for route in found if route]
+    candidates = (
+        _find_route(catalog, (exact or {}).get(catalog.timeline, point)) for catalog in catalogs
+    )
+    routes = [route for route in candidates if route]
     if not routes:
         raise ConfigError(_explain_miss(url, catalogs, point))
     if len(routes) > 1:
         fitting = {route.timeline for route in routes}
-        listed = describe_timelines([one for one in catalogs if one.timeline in fitting])
+        listed = describe_timelines(
+            [catalog for catalog in catalogs if catalog.timeline in fitting]
+        )
         raise ConfigError(f"several timelines have {point}; choose one with --timeline:{listed}")
     return routes[0]
 

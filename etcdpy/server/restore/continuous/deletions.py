@@ -39,7 +39,9 @@ class Deletion:
             lowest = min(entry.deleted)
             self.lowest = min(self.lowest or lowest, lowest)
             self.highest = max(self.highest, *entry.deleted)
-            self.key_count += sum(one.key_count for one in entry.changes if one.action != "put")
+            self.key_count += sum(
+                change.key_count for change in entry.changes if change.action != "put"
+            )
 
     def has_ended_by(self, time_ms: int) -> bool:
         """Return whether the run has paused too long. A Namespace's ends when it is gone."""
@@ -67,7 +69,7 @@ class DeletionGrouper:
         for key in entry.deleted:
             self._created.pop((entry.api, key), None)
         if self._open:
-            created = [(entry.api, one.key) for one in entry.touches if one.before is None]
+            created = [(entry.api, touch.key) for touch in entry.touches if touch.before is None]
             self._created.update(dict.fromkeys(created, entry.position))
         self._waiting.append((entry, deletion))
         while self._waiting:

@@ -124,18 +124,18 @@ def open_v3(source: Source, key: bytes, range_end: bytes) -> Iterator[Found[V3Ke
             yield _from_snapshot(source, revision, keys, marks)
         return
     with _open_state(source, Scope(interval, has_v2=False)) as (state, find_targets):
-        found = _from_state(source, state, partial(_keys_of, state.store, interval))
+        extract = _from_state(source, state, partial(_keys_of, state.store, interval))
         if source.span is None:
-            yield found
+            yield extract
             return
         with spooling() as spool:
             targets, _ = find_targets("/", spool)
-            marks = {key: at for key, at in found.marks.items() if key in targets}
+            marks = {key: revision for key, revision in extract.marks.items() if key in targets}
             if source.deleted and marks:
                 with suppress(ConfigError):  # an object was created terminating; etcdctl warns
                     _unmark(source, interval, spool, targets, marks)
             saved = [targets[key].before.place for key in sorted(targets)]
-            yield found._replace(
+            yield extract._replace(
                 keys=lambda: (_v3_key_of(spool.load(place)) for place in saved), targets=targets
             )
 
@@ -145,12 +145,12 @@ def open_v2(source: Source, path: str) -> Iterator[Found[V2Node]]:
     """Provide a node and all below it, parents first. Raises: ConfigError, FatalError."""
     if not os.path.isfile(source.location):
         with _open_state(source, Scope(None, has_v2=True)) as (state, find_targets):
-            found = _from_state(source, state, partial(_nodes_of, state.tree, path))
+            extract = _from_state(source, state, partial(_nodes_of, state.tree, path))
             if source.span is not None:
                 targets, newest = find_targets(path, None)
                 nodes = _nodes_to_restore(targets, newest)
-                found = found._replace(keys=lambda: iter(nodes), targets=targets)
-            yield found
+                extract = extract._replace(keys=lambda: iter(nodes), targets=targets)
+            yield extract
         return
     if source.revision:
         raise ConfigError("a snapshot file has only one state of the v2 keys; leave out --rev")
@@ -242,7 +242,7 @@ def _open_state(
             announce(f"Reading {goal}", catalogs, route, RestoreGoal(point, source.timeline))
             end = Point(Axis.INDEX, route.span.last_index)
             whole = route._replace(point=end) if source.span else route
-            (catalog,) = [one for one in catalogs if one.timeline == route.timeline]
+            (catalog,) = [catalog for catalog in catalogs if catalog.timeline == route.timeline]
             if source.span and any(gap.before.log_index >= end.value for gap in gaps_of(catalog)):
                 say(f"Warning: the log has a gap after {end}; keys deleted since may return")
             state = rebuild(archive, SparseLoader(archive, whole, versions, scope), route, goal)

@@ -62,14 +62,20 @@ def _read_recent(
     archive: Archive, timeline: str, checkpoints: list[CheckpointInfo], since: Point | None
 ) -> Catalog | None:
     """Return a catalog in which one run stands for the old log, or None if all must be listed."""
-    starts = [one for one in checkpoints if since is None or since.place_of(one) < since.value]
-    if len(starts) < 2 or any(b.time_ms < a.time_ms for a, b in pairwise(checkpoints)):
+    starts = [
+        checkpoint
+        for checkpoint in checkpoints
+        if since is None or since.place_of(checkpoint) < since.value
+    ]
+    if len(starts) < 2 or any(
+        later.time_ms < earlier.time_ms for earlier, later in pairwise(checkpoints)
+    ):
         return None
     # This includes each segment that reaches beyond the start, and the interval before the start,
     # in which a clock may have gone back without changing the order of the checkpoints' times.
     start = starts[-1].log_index
     first_min = min(starts[-2].log_index, start - SEGMENT_ENTRIES_MAX)
-    older = [one for one in starts if one.log_index <= first_min]
+    older = [checkpoint for checkpoint in starts if checkpoint.log_index <= first_min]
     if not older:
         return None
     runs = _merge(list_segments(archive, timeline, first_min))
@@ -89,10 +95,10 @@ def list_runs(
     if not needed:
         return ()
     if len(needed) < len(runs):
-        found = list(list_segments(archive, timeline, runs[0].first, f"{needed[-1].name}~"))
+        segments = list(list_segments(archive, timeline, runs[0].first, f"{needed[-1].name}~"))
         # A server that does not sort may omit segments from a listing that ends early.
-        if sum(info.size_bytes for info in found) == sum(run.size_bytes for run in needed):
-            return found
+        if sum(info.size_bytes for info in segments) == sum(run.size_bytes for run in needed):
+            return segments
     return list_segments(archive, timeline, runs[0].first)
 
 

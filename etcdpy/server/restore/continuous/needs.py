@@ -86,14 +86,16 @@ class Needs:
 
     def finish(self) -> None:
         """Divide the key space into cells."""
-        ends = {end for one in self._whole | self._deleted for end in (one.low, one.high)}
+        ends = {
+            end for interval in self._whole | self._deleted for end in (interval.low, interval.high)
+        }
         self._bounds = bounds = sorted(end for end in ends if end is not None)
         steps = [0] * (len(bounds) + 1)
-        for one in self._whole:
-            if not one.is_empty:
-                steps[bisect_right(bounds, one.low)] += 1
-                if one.high is not None:
-                    steps[bisect_right(bounds, one.high)] -= 1
+        for interval in self._whole:
+            if not interval.is_empty:
+                steps[bisect_right(bounds, interval.low)] += 1
+                if interval.high is not None:
+                    steps[bisect_right(bounds, interval.high)] -= 1
         self._is_whole = [depth > 0 for depth in accumulate(steps)]
 
     def must_keep(self, key: bytes, lease: int, live: KeyIndex) -> bool:

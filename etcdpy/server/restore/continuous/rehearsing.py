@@ -26,31 +26,46 @@ class Rehearsal:
     def count(self, accidents: set[Accident], typed: bytes) -> None:
         """Set each `key_count` to what the command changes, if no write has followed the backup."""
         commands = []
-        for one in accidents:
-            undo = Undo(one.api, one.first, one.last, is_deletion=not one.is_write)
-            commands.append((one, one.prefix_within(typed), undo))
+        for accident in accidents:
+            undo = Undo(
+                accident.api, accident.first, accident.last, is_deletion=not accident.is_write
+            )
+            commands.append((accident, accident.prefix_within(typed), undo))
         for record in map(pickle.loads, self._spool if commands else ()):
-            for one, prefix, undo in commands:
+            for accident, prefix, undo in commands:
                 if not isinstance(record, Changes):
                     undo.add_missed(*record)
-                elif record.api == one.api and record.position >= one.first:
-                    touches = [touch for touch in record.touches if touch.concerns(one.api, prefix)]
+                elif record.api == accident.api and record.position >= accident.first:
+                    touches = [
+                        touch for touch in record.touches if touch.concerns(accident.api, prefix)
+                    ]
                     if touches:
                         undo.add(record._replace(touches=touches))
-        for one, prefix, undo in commands:
+        for accident, prefix, undo in commands:
             targets = [
                 target
                 for key, target in undo.finish().items()
                 if key.startswith(prefix)
-                and (one.kind is Kind.REVOKED or self._is_valid(one.api, target.before.limit))
+                and (
+                    accident.kind is Kind.REVOKED
+                    or self._is_valid(accident.api, target.before.limit)
+                )
             ]
-            due = [each for each in targets if each.is_due(one.api, overwrites=one.is_unfinished)]
-            if not due and one.kind is Kind.DELETED and not one.is_weak:
-                forced = [each for each in targets if each.is_due(one.api, overwrites=True)]
-                if all(each.now and not each.was_restored for each in forced):
-                    one.mark_rewritten()
+            due = [
+                target
+                for target in targets
+                if target.is_due(accident.api, overwrites=accident.is_unfinished)
+            ]
+            if not due and accident.kind is Kind.DELETED and not accident.is_weak:
+                forced = [
+                    target for target in targets if target.is_due(accident.api, overwrites=True)
+                ]
+                if all(target.now and not target.was_restored for target in forced):
+                    accident.mark_rewritten()
                     due = forced
-            one.key_count = 0 if one.is_weak and _repeats_others(one, due) else len(due)
+            accident.key_count = (
+                0 if accident.is_weak and _repeats_others(accident, due) else len(due)
+            )
 
     def _is_valid(self, api: str, limit: int) -> bool:
         return not limit or (limit in self.leases if api == "v3" else limit > time.time_ns())

@@ -73,7 +73,9 @@ def download_segments(
     runs = [run for run in span.segments if run.last > start]
     end = point.value if point.axis is Axis.INDEX else span.last_index
     listed = list_runs(archive, timeline, runs, end)
-    needed = (one for one in takewhile(lambda one: one.first <= end, listed) if one.last > start)
+    needed = (
+        info for info in takewhile(lambda info: info.first <= end, listed) if info.last > start
+    )
     return download_ahead(needed, archive.get_segment, lambda info: info.size_bytes)
 
 

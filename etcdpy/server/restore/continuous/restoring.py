@@ -130,7 +130,7 @@ def announce(action: str, catalogs: list[Catalog], route: Route, request: Restor
                 say(f"Warning: ignoring timeline {catalog.timeline}, which has no checkpoint")
     say(f"{action} from timeline {route.timeline}")
     if request.point is not None and request.point.axis is Axis.TIME:
-        chosen = next(one for one in catalogs if one.timeline == route.timeline)
+        chosen = next(catalog for catalog in catalogs if catalog.timeline == route.timeline)
         _warn_of_setbacks(chosen, request.point.value)
 
 

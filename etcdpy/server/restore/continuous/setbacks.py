@@ -16,7 +16,7 @@ from etcdpy.server.restore.continuous.listing import SKEW_MS_MAX, list_segments
 
 def find_exact_points(archive: Archive, catalogs: list[Catalog], time_ms: int) -> dict[str, Point]:
     """Return the points for a time, by timeline, where a clock was wrong. Raises: BackupError."""
-    indexes = {one.timeline: _find_index(archive, one, time_ms) for one in catalogs}
+    indexes = {catalog.timeline: _find_index(archive, catalog, time_ms) for catalog in catalogs}
     return {timeline: Point(Axis.INDEX, index) for timeline, index in indexes.items() if index}
 
 

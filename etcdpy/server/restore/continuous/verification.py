@@ -212,8 +212,8 @@ class _TimelineCheck:
         try:
             state = loader.load(info, checks_records=True)
             if expected is not None:
-                found = _summary_of(state)
-                if parts := [part for part in found if found[part] != expected[part]]:
+                summary = _summary_of(state)
+                if parts := [part for part in summary if summary[part] != expected[part]]:
                     note(
                         f"{self._url}/{info.name} and the log before it lead to different"
                         f" {', '.join(parts)}"
@@ -242,16 +242,22 @@ class _TimelineCheck:
         """Count all objects, and read those that no replay has read."""
         known = "\n".join(self.problems)
         progress = Progress("reading the other objects", unit="objects")
-        reads = (one for one in self._list_objects() if hash(one.name) not in self._reader.intact)
-        downloads = download_ahead(reads, lambda one: one.read(), lambda one: one.size_bytes)
+        reads = (
+            stored
+            for stored in self._list_objects()
+            if hash(stored.name) not in self._reader.intact
+        )
+        downloads = download_ahead(
+            reads, lambda stored: stored.read(), lambda stored: stored.size_bytes
+        )
         with closing(downloads):
-            for one, download in downloads:
+            for stored, download in downloads:
                 try:
                     download.result()
                 except MissingObjectError:
                     pass  # it has just expired
                 except _UNREADABLE as error:
-                    if one.name not in known:
+                    if stored.name not in known:
                         self.problems.append(str(error))
                 progress.advance()
 
@@ -293,7 +299,9 @@ def _summary_of(state: State) -> dict[str, object]:
     keys = hashlib.sha256()
     for part in store.live.parts():
         # A stub's serial number may differ between members.
-        keys.update(b"".join(one if is_loaded(one) else metadata_of(one) for one in part))
+        keys.update(
+            b"".join(record if is_loaded(record) else metadata_of(record) for record in part)
+        )
     rows = sorted(repr(item) for _, items in state_rows(store, LATEST) for item in items)
     return {
         "revisions": (store.revision, store.compacted),

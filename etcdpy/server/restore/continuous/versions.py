@@ -50,7 +50,10 @@ class Touch(NamedTuple):
 
     def without_values(self) -> "Touch":
         """Return a copy that has only the digests of a v2 key's values."""
-        old, new = (one and Version(one.digest, one.limit) for one in (self.before, self.after))
+        old, new = (
+            version and Version(version.digest, version.limit)
+            for version in (self.before, self.after)
+        )
         return Touch(self.key, old, new, self.root)
 
     def concerns(self, api: str, prefix: bytes) -> bool:
@@ -94,14 +97,14 @@ class TreeCopy:
             node = tree.find_node(KEYS_ROOT + key[:-1])
             if node is None:
                 continue
-            found = [(KEYS_ROOT + key[:-1], node)]
+            nodes = [(KEYS_ROOT + key[:-1], node)]
             if key == self._path and node.children:
-                found += walk_paths(node, path)
-            for at, one in found:
-                value = one.value if one.children is None else None
-                name = at.removeprefix(KEYS_ROOT) + b"/" * (value is None)
+                nodes += walk_paths(node, path)
+            for node_path, copied_node in nodes:
+                value = copied_node.value if copied_node.children is None else None
+                name = node_path.removeprefix(KEYS_ROOT) + b"/" * (value is None)
                 if name != b"/":
-                    self._put(name, Version(hash(value), one.expiration_ns or 0, value))
+                    self._put(name, Version(hash(value), copied_node.expiration_ns or 0, value))
 
     def apply(self, event: events.Event) -> Iterator[Touch]:
         """Follow an event, and yield what it did, parents first."""

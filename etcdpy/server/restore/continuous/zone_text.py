@@ -47,12 +47,12 @@ def split_zone(text: str) -> tuple[str, NamedZone]:
     """Return a text without the words that name its zone, and that zone. Raises: ValueError."""
     text = _BROWSER_NAME.sub(r"\1", text)
     region = None
-    if found := _ZONE_ID.search(text):
+    if zone_id := _ZONE_ID.search(text):
         try:
-            region = ZoneInfo(found[0])
+            region = ZoneInfo(zone_id[0])
         except (KeyError, ValueError, OSError):
-            raise ValueError(f"the time zone {found[0]} is unknown") from None
-        text = text.replace(found[0], " ")
+            raise ValueError(f"the time zone {zone_id[0]} is unknown") from None
+        text = text.replace(zone_id[0], " ")
     rest = list[str]()
     names = list[str]()
     offsets = list[tzinfo]()
@@ -92,4 +92,6 @@ def _can_mean(abbreviation: str, moment: datetime) -> bool:
     regions = available_timezones()
     shown = (moment.astimezone(ZoneInfo(name)) for name in regions)
     # Without a zone database, nothing contradicts the offset.
-    return not regions or any((one.tzname(), one.utcoffset()) == wanted for one in shown)
+    return not regions or any(
+        (regional.tzname(), regional.utcoffset()) == wanted for regional in shown
+    )
