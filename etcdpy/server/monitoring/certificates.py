@@ -42,7 +42,7 @@ class CertificateMonitor:
         has_peer_tls = any(parse_listen_url(url).scheme in TLS_SCHEMES for url in peer_urls)
         # Peers do not verify the certificates of `--peer-auto-tls`, so those work when expired.
         self._peers = [
-            one for one in peers if one and has_peer_tls and not one.settings.is_self_signed
+            tls for tls in peers if tls and has_peer_tls and not tls.settings.is_self_signed
         ]
         self._all = [*self._peers, clients] if clients else self._peers
         self._known: dict[ServerTls | ClientTls, tuple[ssl.SSLContext, dict[str, float]]] = {}
@@ -96,7 +96,7 @@ class CertificateMonitor:
                 log.error("%s; %s", text, REPAIR_CERTIFICATES)
 
     def _read(self, users: list[ServerTls | ClientTls]) -> dict[str, float]:
-        found: dict[str, float] = {}
+        earliest: dict[str, float] = {}
         for tls in users:
             with suppress(TlsError):
                 # Files that cannot be loaded give no new context, and the former dates still hold.
@@ -106,8 +106,8 @@ class CertificateMonitor:
                     self._known[tls] = context, expiries
                     self._distrusted[tls] = tls in self._trusted and not _trusts_itself(tls)
                 for path, expiry_s in self._known[tls][1].items():
-                    found[path] = min(expiry_s, found.get(path, expiry_s))
-        return found
+                    earliest[path] = min(expiry_s, earliest.get(path, expiry_s))
+        return earliest
 
 
 def _check_crl(path: str) -> None:
@@ -115,7 +115,7 @@ def _check_crl(path: str) -> None:
 
 
 def _describe_expired(expiries: dict[str, float]) -> list[str]:
-    return [f"the {text}" for one in expiries.items() if (text := describe_expiry(*one))]
+    return [f"the {text}" for expiry in expiries.items() if (text := describe_expiry(*expiry))]
 
 
 def _trusts_itself(tls: ServerTls | ClientTls) -> bool:
@@ -124,7 +124,11 @@ def _trusts_itself(tls: ServerTls | ClientTls) -> bool:
 
 
 def _find_life_s(path: str, expiry_s: float) -> float:
-    starts = [one.not_before_s for one in read_certificates(path) if one.not_after_s == expiry_s]
+    starts = [
+        certificate.not_before_s
+        for certificate in read_certificates(path)
+        if certificate.not_after_s == expiry_s
+    ]
     return expiry_s - min(starts, default=0)
 
 

@@ -36,11 +36,15 @@ class ConditionLog:
     def note_problems(self, problems: list[Problem]) -> None:
         """Show the current problems. Each is logged when it begins, gets worse or ends."""
         before = self._problems
-        self._problems = merge_problems(one for one in problems if one.name not in OFTEN_CHOSEN)
-        severities = {one.name: one.severity for one in before}
-        for one in self._problems:
-            if severities.pop(one.name, "") != one.severity:
-                log.warning("the cluster has a problem: %s [%s]", display_text(one.text), one.name)
+        self._problems = merge_problems(
+            problem for problem in problems if problem.name not in OFTEN_CHOSEN
+        )
+        severities = {problem.name: problem.severity for problem in before}
+        for problem in self._problems:
+            if severities.pop(problem.name, "") != problem.severity:
+                log.warning(
+                    "the cluster has a problem: %s [%s]", display_text(problem.text), problem.name
+                )
         for name in severities:
             log.info("the problem has ended [%s]", name)
         if self._problems[:1] != before[:1]:

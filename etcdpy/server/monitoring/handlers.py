@@ -60,12 +60,12 @@ async def get_checks(backend: Backend, exchange: Exchange) -> Response:
     """Handle GET /livez, GET /readyz and the paths of their individual checks."""
     page, _, name = exchange.path.decode()[1:].partition("/")
     names = (name,) if name else _selected_checks(page, _values(exchange.query, b"exclude"))
-    found = {name: await backend.monitor.health.check(page, name) for name in names}
+    problems = {name: await backend.monitor.health.check(page, name) for name in names}
     text = "".join(
         f"[-]{name} failed: {problem}\n" if problem else f"[+]{name} ok\n"
-        for name, problem in found.items()
+        for name, problem in problems.items()
     )
-    if any(found.values()):
+    if any(problems.values()):
         return wire.text(503, f"{text}\n".encode())
     shown = text if _values(exchange.query, b"verbose") else ""
     return wire.text(200, f"{shown}ok\n".encode(), header_of(backend.monitor.health.condition_text))
@@ -81,12 +81,12 @@ def _selected_checks(page: str, excluded: list[str]) -> list[str]:
 
 def _values(raw_query: bytes, name: bytes) -> list[str]:
     """Return all values of one query parameter."""
-    found = []
+    texts = []
     for field in raw_query.split(b"&"):
         values: dict[bytes, bytes] = {}
         form.parse(field, values)
-        found += [value.decode("utf-8", "replace") for key, value in values.items() if key == name]
-    return found
+        texts += [value.decode("utf-8", "replace") for key, value in values.items() if key == name]
+    return texts
 
 
 async def get_probing(backend: Backend, exchange: Exchange) -> Response:

@@ -41,7 +41,9 @@ class MachineRules:
             from etcdpy.server.backup.envelope import read_key_file  # noqa: PLC0415 - optional
 
             readers.append((config.backup_key_file, read_key_file))
-        self._readers = [one for one in readers if os.path.isfile(one[0])]  # a pipe is read once
+        self._readers = [
+            reader for reader in readers if os.path.isfile(reader[0])
+        ]  # a pipe is read once
         self._began_s: float | None = None  # of the pass in progress
         self._found: list[Problem] = []
         self._segment = "", 0  # the path and inode of the log file that is being written
@@ -78,7 +80,7 @@ class MachineRules:
             yield Problem(Name.DAMAGE, cause, remedy, CRITICAL)
         else:
             yield from self._check_writing()
-        for path in sorted({one.directory for one in disk.volumes.values()}):
+        for path in sorted({volume.directory for volume in disk.volumes.values()}):
             if (count := find_scarce_inodes(path)) is not None:
                 cause = f"the disk of {self._name} has {'few' if count else 'no'} free inodes"
                 remedy = f"check 'df -i {path}'; see {MANUAL}/runbooks/free-space.md"
@@ -91,9 +93,9 @@ class MachineRules:
         if isinstance(files := storage.snapshots.files, MovingFiles):
             path, snapshots = map(files.with_current_paths, (path, snapshots))
         with suppress(OSError):
-            if (found := (path, os.stat(path).st_ino))[0] != self._segment[0]:
-                self._segment = found
-            elif found != self._segment:
+            if (segment := (path, os.stat(path).st_ino))[0] != self._segment[0]:
+                self._segment = segment
+            elif segment != self._segment:
                 cause = f"{path} was replaced, so {self._name} would lose writes in a restart"
                 yield Problem(Name.DAMAGE, cause, _SAVE, CRITICAL)
         for directory in (parent(path), snapshots):
@@ -127,5 +129,7 @@ class MachineRules:
 
 
 def _addresses_of(urls: tuple[str, ...]) -> dict[tuple[str, str], str]:
-    found = ((*host_port(url), url) for url in urls if url.startswith("http"))
-    return {("127.0.0.1" if host == "localhost" else host, port): url for host, port, url in found}
+    addresses = ((*host_port(url), url) for url in urls if url.startswith("http"))
+    return {
+        ("127.0.0.1" if host == "localhost" else host, port): url for host, port, url in addresses
+    }

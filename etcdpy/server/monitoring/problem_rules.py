@@ -49,7 +49,9 @@ class ProblemRules:
         """Yield the current problems."""
         self._previous_s, self._began_s = self._began_s, {}
         sources = self._sources
-        names = {one.id: one.name or f"{one.id:x}" for one in list_members(sources.tree)}
+        names = {
+            member.id: member.name or f"{member.id:x}" for member in list_members(sources.tree)
+        }
         yield from self._check_peers(names)
         yield from self._check_flags(names)
         yield from self._check_clocks(names)
@@ -93,7 +95,9 @@ class ProblemRules:
             if peer.incoming is not None and peer.member_id in names
         }
         for flag, is_own in transport.identity.flags:
-            others = sorted(one for one in flags if (flag, not is_own) in flags[one])
+            others = sorted(
+                member_id for member_id in flags if (flag, not is_own) in flags[member_id]
+            )
             if is_own or not others:  # the members that lack it report it
                 continue
             cause = f"{self._name} runs without --{flag}, unlike {names[others[0]]}"
@@ -165,16 +169,16 @@ class ProblemRules:
                 yield Problem(Name.QUOTA, cause, f"delete keys, or raise the quota; {remedy}")
         disk = sources.disk_space
         is_low = disk.room is Room.LOW or any(
-            one.free_bytes < min(one.capacity_bytes // 10, UNLIMITED_BYTES_MIN)
-            for one in disk.volumes.values()
+            volume.free_bytes < min(volume.capacity_bytes // 10, UNLIMITED_BYTES_MIN)
+            for volume in disk.volumes.values()
         )
         if is_low and disk.room < Room.FULL:
             cause = f"the disk of {self._name} is nearly full"
             yield Problem(Name.DISK, cause, f"free disk space; {remedy}")
         files = sources.kv_machine.store.engine.files
-        dead_bytes_max = max(256 << 20, sum(one.size_bytes for one in files) // 2)
+        dead_bytes_max = max(256 << 20, sum(file.size_bytes for file in files) // 2)
         cause = f"{self._name} does not release the disk space of compacted versions"
-        is_unreleased = sum(one.dead_bytes for one in files) > dead_bytes_max
+        is_unreleased = sum(file.dead_bytes for file in files) > dead_bytes_max
         if is_unreleased and self._has_lasted(cause, _HOUR_S / 2):
             yield Problem(Name.DISK, cause, remedy)
 

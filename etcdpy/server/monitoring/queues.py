@@ -25,18 +25,18 @@ QUEUES: Final[dict[str, Callable[[MetricSources], list[Queue]]]] = {
         for pool in (server.large_requests.receiving, server.large_requests.serving)
     ],
     "writes": lambda m: [m.writes.waiting],
-    "reads": lambda m: [one.context.scheduler.turns for one in m.v3_queues],
-    "response-memory": lambda m: [one.context.response_memory for one in m.v3_queues],
+    "reads": lambda m: [queues.context.scheduler.turns for queues in m.v3_queues],
+    "response-memory": lambda m: [queues.context.response_memory for queues in m.v3_queues],
     "output": lambda m: [server.send_turns for server in m.grpc_servers],
-    "events": lambda m: [one.dispatcher.queue for one in m.v3_queues],
+    "events": lambda m: [queues.dispatcher.queue for queues in m.v3_queues],
 }
 
 
 def list_waits(member: MetricSources, name: str) -> list[Wait]:
     """Return the clients that wait at a queue, each once."""
-    found: dict[object, Wait] = {}
+    waits: dict[object, Wait] = {}
     for queue in QUEUES[name](member):
         for client, count, longest_s in queue.list_waits():
-            _, other_count, other_s = found.get(client, (client, 0, 0.0))
-            found[client] = Wait(client, count + other_count, max(longest_s, other_s))
-    return list(found.values())
+            _, other_count, other_s = waits.get(client, (client, 0, 0.0))
+            waits[client] = Wait(client, count + other_count, max(longest_s, other_s))
+    return list(waits.values())

@@ -32,7 +32,7 @@ _RECOVER: Final = (
 
 def names_of(members: Iterable[Member]) -> str:
     """Return a printable list of members."""
-    return ", ".join(sorted(display_text(one.name) or f"{one.id:x}" for one in members))
+    return ", ".join(sorted(display_text(member.name) or f"{member.id:x}" for member in members))
 
 
 def explain_rejection(member_id: int, cause: Cause) -> Reason:

@@ -95,12 +95,14 @@ def grpc_metrics(get_servers: Callable[[S], Sequence[GrpcServer]]) -> tuple[Metr
         counter(
             "etcd_network_client_grpc_received_bytes_total",
             "The total number of bytes received from grpc clients.",
-            lambda source: sum(one.count_grpc_received_bytes() for one in get_servers(source)),
+            lambda source: sum(
+                server.count_grpc_received_bytes() for server in get_servers(source)
+            ),
         ),
         counter(
             "etcd_network_client_grpc_sent_bytes_total",
             "The total number of bytes sent to grpc clients.",
-            lambda source: sum(one.count_grpc_sent_bytes() for one in get_servers(source)),
+            lambda source: sum(server.count_grpc_sent_bytes() for server in get_servers(source)),
         ),
         durations._replace(is_extensive=True),
     )
@@ -117,13 +119,13 @@ def _count_by_code(servers: Sequence[GrpcServer]) -> Values:
 
 
 def _add_durations(servers: Sequence[GrpcServer]) -> Values:
-    found: dict[tuple[str, ...], Histogram] = {}
+    histograms: dict[tuple[str, ...], Histogram] = {}
     for labels, stats in methods_of(servers):
-        total = found.setdefault(labels, Histogram.of_durations(CALL_BUCKETS))
+        total = histograms.setdefault(labels, Histogram.of_durations(CALL_BUCKETS))
         for latencies in stats.successes + stats.failures:
             if any(latencies.counts):
                 latencies.add_to(total, CALL_BUCKETS)
-    return found
+    return histograms
 
 
 def methods_of(

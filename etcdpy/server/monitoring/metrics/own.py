@@ -70,8 +70,8 @@ def _lookups(member: MetricSources) -> Values:
 
 
 def _clock_differences(member: MetricSources) -> Values:
-    found = member.clocks.differences_ns.items()
-    return {f"{member_id:x}": difference / NS_PER_S for member_id, difference in found}
+    differences = member.clocks.differences_ns.items()
+    return {f"{member_id:x}": difference / NS_PER_S for member_id, difference in differences}
 
 
 #: The `etcdpy_…` metrics of a member.
@@ -86,7 +86,8 @@ ETCDPY: tuple[Metric[MetricSources], ...] = (
         "1 if this member sees a problem of this name. `etcdctl cluster status --check`"
         " describes it.",
         lambda m: {
-            name.value: int(any(one.name == name for one in m.problems.current)) for name in Name
+            name.value: int(any(problem.name == name for problem in m.problems.current))
+            for name in Name
         },
         "name",
     ),

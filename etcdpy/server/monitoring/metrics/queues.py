@@ -15,8 +15,8 @@ def _by_queue(read: Callable[[list[Wait]], float]) -> Read[MetricSources]:
 def _count_resets(member: MetricSources) -> dict[str, float]:
     return {
         "request": sum(server.large_requests.resets.count for server in member.servers.values()),
-        "response": sum(one.context.response_memory.resets.count for one in member.v3_queues),
-        "watch": sum(one.watch_memory.resets.count for one in member.v3_queues),
+        "response": sum(queues.context.response_memory.resets.count for queues in member.v3_queues),
+        "watch": sum(queues.watch_memory.resets.count for queues in member.v3_queues),
     }
 
 

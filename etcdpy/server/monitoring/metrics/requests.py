@@ -42,7 +42,7 @@ def _client_requests(member: MetricSources) -> Values:
 
 
 def _request_durations(member: MetricSources) -> Values:
-    found: dict[tuple[str, ...], Histogram] = {}
+    histograms: dict[tuple[str, ...], Histogram] = {}
     for (method, service, _), stats in methods_of(member.grpc_servers, with_internal=True):
         is_auth = service.endswith(".Auth")
         kind = f"Auth{method.removeprefix('Auth')}" if is_auth else _TYPES.get(method)
@@ -52,8 +52,8 @@ def _request_durations(member: MetricSources) -> Values:
             for name, latencies in zip((kind, f"Readonly{kind}"), pair, strict=True):
                 if any(latencies.counts):
                     empty = Histogram.of_durations(REQUEST_BUCKETS)
-                    latencies.add_to(found.setdefault((success, name), empty), REQUEST_BUCKETS)
-    return found
+                    latencies.add_to(histograms.setdefault((success, name), empty), REQUEST_BUCKETS)
+    return histograms
 
 
 def _known_peers(member: MetricSources) -> Values:

@@ -95,11 +95,13 @@ def _describe_problems(
     reported = merge_problems(list_reported(parts)) if viewer.is_root else []
     space = (*_advise_on_space(parts, leader), *_advise_on_v2_quota(parts))
     advised = [*situation.remedies, *(Problem(Name.ALARM, "", text) for text in space)]
-    if split := [one for one in reported if one.name == Name.SPLIT]:  # the missing machines run
-        advised = [one for one in advised if one.name != Name.SIZE] + split
+    if split := [
+        problem for problem in reported if problem.name == Name.SPLIT
+    ]:  # the missing machines run
+        advised = [problem for problem in advised if problem.name != Name.SIZE] + split
     for member, sample in samples.items():
         advised += memory_use.check(names_of([member]), *sample.memory)
-    others = [one for one in reported if one not in split]
+    others = [problem for problem in reported if problem not in split]
     problems = [*check_members(parts, leader, size, situation), *advised, *others]
     for kind, _ in _merge_alarms({member.id: sample for member, sample in samples.items()}):
         cause = f"the {ALARM_NAMES.get(kind, 'UNKNOWN')} alarm is active"
@@ -110,12 +112,14 @@ def _describe_problems(
     return {
         "advice": _to_sentences(advised),
         "other_problems": _to_sentences(others),
-        "problems": [one.to_json() for one in merge_problems(problems)],
+        "problems": [problem.to_json() for problem in merge_problems(problems)],
     }
 
 
 def _to_sentences(problems: list[Problem]) -> list[str]:
-    return [one.text.rstrip(".") + "." for one in problems if one.name not in OFTEN_CHOSEN]
+    return [
+        problem.text.rstrip(".") + "." for problem in problems if problem.name not in OFTEN_CHOSEN
+    ]
 
 
 def _describe_member(part: Part, leader: Sample | None, *, has_alarm: bool) -> dict[str, Any]:
@@ -158,7 +162,7 @@ def _explain_full_disks(parts: Sequence[Part]) -> dict[str, str]:
     The alarm's own member is the leader that raised it, whose disk may have room.
     """
     known = [part for part in parts if isinstance(part.outcome, Sample)]
-    causes = [one.trouble.cause for one in known if one.trouble.state == State.READ_ONLY]
+    causes = [part.trouble.cause for part in known if part.trouble.state == State.READ_ONLY]
     if all(part.trouble.state == State.FULL for part in known):
         causes.append(explain_full_disks(part.member for part in known).cause)
     return {"cause": display_text(causes[0])} if causes else {}

@@ -25,14 +25,16 @@ def align(outcomes: dict[int, Outcome]) -> dict[int, Outcome]:
 
     An older release ignores the period and sends its current load, which is dropped.
     """
-    samples = {key: each for key, each in outcomes.items() if isinstance(each, Sample)}
-    window_s = max(each.load.window_s for each in samples.values() if each.recorded_since_ms)
+    samples = {
+        member_id: outcome for member_id, outcome in outcomes.items() if isinstance(outcome, Sample)
+    }
+    window_s = max(sample.load.window_s for sample in samples.values() if sample.recorded_since_ms)
     empty = load_of(Snapshot(window_s, add_totals([]), 0, [], [], []))
     return outcomes | {
-        key: each._replace(
-            load=each.load._replace(window_s=window_s) if each.recorded_since_ms else empty
+        member_id: sample._replace(
+            load=sample.load._replace(window_s=window_s) if sample.recorded_since_ms else empty
         )
-        for key, each in samples.items()
+        for member_id, sample in samples.items()
     }
 
 
@@ -51,9 +53,9 @@ def describe_period(
             deletions += [(deletion, member.id) for deletion in outcome.deletions]
             for time_ms, duration_s, totals in outcome.load.history:
                 steps.setdefault(time_ms, []).append((duration_s, totals))
-    visible = [each for each in deletions if _can_see(viewer, each[0])]
-    listed = sorted(visible, key=lambda each: importance_of(each[0]))[-query.rows_max :]
-    listed.sort(key=lambda each: (each[0].time_ms, each[0].revision), reverse=True)
+    visible = [row for row in deletions if _can_see(viewer, row[0])]
+    listed = sorted(visible, key=lambda row: importance_of(row[0]))[-query.rows_max :]
+    listed.sort(key=lambda row: (row[0].time_ms, row[0].revision), reverse=True)
     return {
         "period": {
             "since_ms": query.since_ms,
@@ -61,7 +63,9 @@ def describe_period(
             "step_s": query.step_s,
             "gaps": gaps,
         },
-        "history": [{"time_ms": each, **describe_totals(steps[each])} for each in sorted(steps)],
+        "history": [
+            {"time_ms": time_ms, **describe_totals(steps[time_ms])} for time_ms in sorted(steps)
+        ],
         "deletions": [_describe(deletion, member_id, viewer) for deletion, member_id in listed],
         "deletions_count": len(visible),
     } | ({} if len(visible) == len(deletions) else {"is_complete": False})

@@ -44,8 +44,8 @@ def rank_clients(loads: Sequence[Load], viewer: Viewer, query: Query) -> Ranking
             kinds, names, apis, prefix_apis, paths, *counts = load.clients
             clients = list(zip(kinds, names, apis, strict=True))
             _add_rates(sums, clients, counts, load.window_s)
-            found = zip(counts[_REQUESTS], prefix_apis, paths, strict=True)
-            for client, prefix in zip(clients, found, strict=True):
+            prefixes = zip(counts[_REQUESTS], prefix_apis, paths, strict=True)
+            for client, prefix in zip(clients, prefixes, strict=True):
                 if prefix[1] and prefix >= busiest.get(client, prefix):
                     busiest[client] = prefix
     visible = [client for client in sums if viewer.can_see_client(*client)]
@@ -92,28 +92,30 @@ def rank_prefixes(loads: Sequence[Load], viewer: Viewer, query: Query) -> Rankin
 
 def rank_waiting(parts: Sequence[Part], viewer: Viewer, query: Query) -> Ranking:
     """Return the report's `waiting`. The queues are per member, so nothing is summed."""
-    found = [
-        (member, one)
+    waiting = [
+        (member, queued)
         for member, outcome, _ in parts
         if isinstance(outcome, Sample)
-        for one in outcome.queued
+        for queued in outcome.queued
     ]
-    visible = [row for row in found if viewer.can_see_client(row[1].kind, row[1].name, row[1].api)]
+    visible = [
+        row for row in waiting if viewer.can_see_client(row[1].kind, row[1].name, row[1].api)
+    ]
     visible.sort(key=lambda row: row[1].longest_s, reverse=True)
     rows = [
         {
             "member_id": f"{member.id:x}",
             "member": display_text(member.name),
-            "queue": display_text(one.queue),
-            "kind": display_text(one.kind),
-            "name": display_text(one.name),
-            "api": display_text(one.api) or None,
-            "count": one.item_count,
-            "longest_ms": round(one.longest_s * 1000),
+            "queue": display_text(queued.queue),
+            "kind": display_text(queued.kind),
+            "name": display_text(queued.name),
+            "api": display_text(queued.api) or None,
+            "count": queued.item_count,
+            "longest_ms": round(queued.longest_s * 1000),
         }
-        for member, one in visible[: query.rows_max]
+        for member, queued in visible[: query.rows_max]
     ]
-    return Ranking(rows, len(visible) == len(found))
+    return Ranking(rows, len(visible) == len(waiting))
 
 
 def _add_rates(

@@ -62,8 +62,8 @@ class Reporter:
         outcomes = await (self._collect_period(query) if query.since_ms else self._collect(query))
         failures = {peer.member_id: peer.dial_failure for peer in self._sources.transport.peers}
         parts = [
-            Part(each, outcomes.get(each.id, UNREACHABLE), failures.get(each.id))
-            for each in self._v3.members()
+            Part(member, outcomes.get(member.id, UNREACHABLE), failures.get(member.id))
+            for member in self._v3.members()
         ]
         own = outcomes[own_id]
         assert isinstance(own, Sample)

@@ -232,14 +232,14 @@ def decode_sample(data: bytes) -> Sample:
             [_read_record(Wait, wait) for wait in read_array(waits, MEMBERS_MAX)],
             [_read_record(Joiner, joiner) for joiner in read_array(joiners, MEMBERS_MAX)],
             recorded_since_ms,
-            [_read_deletion(each) for each in read_array(deletions, DELETIONS_MAX)],
+            [_read_deletion(deletion) for deletion in read_array(deletions, DELETIONS_MAX)],
             is_compiled,
             _read_record(Trouble, build[1]) if len(build) > 1 else Trouble(),
-            tuple(_read_record(Queued, each) for each in queued),
+            tuple(_read_record(Queued, fields) for fields in queued),
             _read_record(Memory, build[3]) if len(build) > 3 else Memory(),
             _read_record(OldFiles, build[4]) if len(build) > 4 else OldFiles(),
             _read_record(V2Space, build[5]) if len(build) > 5 and build[5] is not None else None,
-            tuple(_read_record(Problem, each) for each in problems),
+            tuple(_read_record(Problem, problem) for problem in problems),
             package_build[:TEXT_LENGTH_MAX],
         )
     except (msgpack.UnpackException, TypeError) as error:

@@ -63,8 +63,10 @@ def take_sample(sources: MetricSources, usage: Usage, history_count: int) -> Sam
         _read_readiness(sources.condition),
         [Wait(member_id, _cut(text)) for member_id, text in healer.explain().items()],
         [
-            Joiner(_cut(one.request.name), _cut(one.request.peer_urls[0]), _cut(one.reason))
-            for one in healer.joiners
+            Joiner(
+                _cut(joiner.request.name), _cut(joiner.request.peer_urls[0]), _cut(joiner.reason)
+            )
+            for joiner in healer.joiners
         ],
         is_compiled=is_compiled(),
         trouble=_read_trouble(sources.condition.current),
@@ -95,22 +97,26 @@ async def take_past_sample(sources: MetricSources, usage: Usage, query: Query) -
 def _list_problems(sources: MetricSources) -> tuple[Problem, ...]:
     sources.problems.refresh()
     # Older releases need the sample's own fields for these two.
-    found = [
-        one for one in sources.problems.current if one.name not in (Name.MEMORY, Name.OLD_DATA)
+    problems = [
+        problem
+        for problem in sources.problems.current
+        if problem.name not in (Name.MEMORY, Name.OLD_DATA)
     ]
-    return tuple(Problem(*(_cut(str(text)) for text in one)) for one in found[:PROBLEMS_MAX])
+    return tuple(
+        Problem(*(_cut(str(text)) for text in problem)) for problem in problems[:PROBLEMS_MAX]
+    )
 
 
 def _list_queued(sources: MetricSources) -> tuple[Queued, ...]:
-    found: list[Queued] = []
+    queued: list[Queued] = []
     for queue in QUEUES:
         rows = (
             Queued(queue, *client, count, longest_s)
             for client, count, longest_s in list_waits(sources, queue)
             if isinstance(client, Client) and longest_s >= WAIT_MIN_S
         )
-        found += nlargest(QUEUED_MAX // len(QUEUES), rows, key=lambda row: row.longest_s)
-    return tuple(found)
+        queued += nlargest(QUEUED_MAX // len(QUEUES), rows, key=lambda row: row.longest_s)
+    return tuple(queued)
 
 
 def _cut(text: str) -> str:

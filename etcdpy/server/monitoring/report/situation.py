@@ -76,12 +76,12 @@ class Situation(NamedTuple):
     @property
     def advice(self) -> list[str]:
         """What an operator must do."""
-        return [one.remedy for one in self.remedies]
+        return [problem.remedy for problem in self.remedies]
 
 
 def has_leader(parts: Sequence[Part]) -> bool:
     """Return whether any member knows a leader, whose own sample may be late."""
-    return any(isinstance(one.outcome, Sample) and one.outcome.state.leader_id for one in parts)
+    return any(isinstance(part.outcome, Sample) and part.outcome.state.leader_id for part in parts)
 
 
 def describe_situation(
@@ -91,7 +91,7 @@ def describe_situation(
     samples = [part.outcome for part in parts if isinstance(part.outcome, Sample)]
     # The leader decides about a joiner, so its reason replaces those of the others.
     samples.sort(key=lambda sample: sample is leader)
-    joiners = {one.peer_url: one for sample in samples for one in sample.joiners}
+    joiners = {joiner.peer_url: joiner for sample in samples for joiner in sample.joiners}
     waits = dict(leader.waits) if leader else {}
     is_full = 0 < size <= sum(not part.member.is_learner for part in parts)
     # A member that is rejected itself sees the same failures on all of its peers.
@@ -116,15 +116,15 @@ def describe_situation(
             "state": state.value,
             "detail": display_text(detail),
         }
-    strangers = [_describe_joiner(one, is_operator=is_operator) for one in joiners.values()]
+    strangers = [_describe_joiner(joiner, is_operator=is_operator) for joiner in joiners.values()]
     advice = _merge_advice(parts, states, size) + late
     if has_leader(parts):
-        advice = [one._replace(remedy=without_recovery(one.remedy)) for one in advice]
+        advice = [problem._replace(remedy=without_recovery(problem.remedy)) for problem in advice]
     for member, outcome, _ in parts:
         if isinstance(outcome, Sample) and outcome.old_files.advice:
             text = f"{_name(member)}: {outcome.old_files.advice}."
             advice.append(Problem(Name.OLD_DATA, "", text))
-    return Situation(rows, strangers, [Problem(*map(display_text, one)) for one in advice])
+    return Situation(rows, strangers, [Problem(*map(display_text, problem)) for problem in advice])
 
 
 def _merge_advice(
@@ -136,16 +136,16 @@ def _merge_advice(
         if part.trouble.remedy and part.trouble.state not in _ADVISED_BY_STATE:
             names.setdefault(part.trouble, []).append(_name(part.member))
     own = [
-        _PROBLEMS.get(one.state, Problem(Name.MEMBER, ""))._replace(
-            remedy=f"{', '.join(sorted(names[one]))}: {one.cause}; {one.remedy}."
+        _PROBLEMS.get(trouble.state, Problem(Name.MEMBER, ""))._replace(
+            remedy=f"{', '.join(sorted(names[trouble]))}: {trouble.cause}; {trouble.remedy}."
         )
-        for one in names
+        for trouble in names
     ]
     if any(
-        isinstance(one.outcome, Sample) and one.trouble.state == State.REJECTED for one in parts
+        isinstance(part.outcome, Sample) and part.trouble.state == State.REJECTED for part in parts
     ):
         return own  # the members that it cannot reach may well work
-    quorum_remedies = [one.remedy for one in names if one.state == State.NO_QUORUM]
+    quorum_remedies = [trouble.remedy for trouble in names if trouble.state == State.NO_QUORUM]
     if any(remedy.startswith(RENEW_CERTIFICATES) for remedy in quorum_remedies):
         return own  # and so may these
     advice = _advise(states, size, is_quorum_advised=bool(quorum_remedies))
