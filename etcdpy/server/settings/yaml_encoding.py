@@ -53,12 +53,12 @@ def decode(data: bytes) -> str:
 
 def _replace_invalid_bytes(text: str) -> str:
     """Replace invalid UTF-8 bytes in comments. Raises: ConfigFileError if any are elsewhere."""
-    for found in _INVALID_BYTE.finditer(text):
-        begin = text.rfind("\n", 0, found.start()) + 1
-        if not _IN_COMMENT.match(text, begin, found.start()):
+    for match in _INVALID_BYTE.finditer(text):
+        begin = text.rfind("\n", 0, match.start()) + 1
+        if not _IN_COMMENT.match(text, begin, match.start()):
             line = text.count("\n", 0, begin) + 1
             cause = (
-                f"the byte 0x{ord(found.group()) - 0xDC00:02x} is not valid UTF-8 and may be"
+                f"the byte 0x{ord(match.group()) - 0xDC00:02x} is not valid UTF-8 and may be"
                 " in another encoding, such as Windows-1252: save the file as UTF-8"
             )
             raise ConfigFileError(line, cause, INVALID_YAML + "invalid leading UTF-8 octet")

@@ -263,16 +263,20 @@ def _plain(node: yaml.Node) -> str:
 
 def _type_error(setting: Setting, node: yaml.Node) -> ConfigFileError:
     """Return the error for a value whose type does not match its setting."""
-    found = json_type(node)
-    if found == "number" and setting.value_type.yaml_type not in ("bool", "string", "[]string"):
-        found = f"number {node.value}"
+    given_type = json_type(node)
+    if given_type == "number" and setting.value_type.yaml_type not in (
+        "bool",
+        "string",
+        "[]string",
+    ):
+        given_type = f"number {node.value}"
     struct = "securityConfig" if "." in setting.key else "configYAML"
     shown = _NODE_DESCRIPTIONS.get(type(node)) or go_quote(node.value)
     expected = _EXPECTED_TYPES.get(setting.value_type.yaml_type, "a string")
     return ConfigFileError(
         line_of(node),
         f"{setting.key} must be {expected}, not {shown}",
-        _cannot_unmarshal(found, f"{struct}.{setting.key}", setting.value_type.yaml_type),
+        _cannot_unmarshal(given_type, f"{struct}.{setting.key}", setting.value_type.yaml_type),
     )
 
 

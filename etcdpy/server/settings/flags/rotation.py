@@ -50,11 +50,11 @@ def _read(given: dict[str, object], name: str, kind: type[int]) -> int:
     """Return an integer or boolean field, or 0 if it is missing. Raises: ConfigError."""
     value = given.get(name, kind())
     if type(value) is not kind:
-        found = {bool: "bool", str: "string", list: "array", dict: "object"}.get(
+        given_type = {bool: "bool", str: "string", list: "array", dict: "object"}.get(
             type(value), "number"
         )
         raise ConfigError(
-            f"invalid log rotation config: json: cannot unmarshal {found} into Go struct field"
+            f"invalid log rotation config: json: cannot unmarshal {given_type} into Go struct field"
             f" logRotationConfig.Logger.{name} of type {kind.__name__}"
         )
     return value
