@@ -185,8 +185,10 @@ def advance(servers: Sequence[Server], seconds: float, *, timeout: float = 10.0)
 
 
 def _is_behind(server: Server, applied: int) -> bool:
-    found = status(server)
-    return found.is_running and not found.is_paused and found.applied < applied
+    server_status = status(server)
+    return (
+        server_status.is_running and not server_status.is_paused and server_status.applied < applied
+    )
 
 
 def _get_leader(servers: Sequence[Server], deadline_s: float) -> Server:
@@ -199,9 +201,13 @@ def _get_leader(servers: Sequence[Server], deadline_s: float) -> Server:
 
     while True:
         for server in servers:
-            found = status(server)
+            server_status = status(server)
             with suppress(TimeoutError, EtcdError):
-                if found.is_leader and not found.is_paused and _call(server, confirm, deadline_s):
+                if (
+                    server_status.is_leader
+                    and not server_status.is_paused
+                    and _call(server, confirm, deadline_s)
+                ):
                     return server
         _sleep(deadline_s)
 
@@ -278,6 +284,10 @@ def _call(
 
 def _call_or_queue(server: Server, work: Callable[[Member], Coroutine[Any, Any, None]]) -> None:
     """Run `work` and wait for it. A paused member runs it as soon as it is resumed."""
-    result = _submit(server, work)
-    while not result.done() and (found := status(server)).is_running and not found.is_paused:
-        futures.wait([result], POLL_S)
+    future = _submit(server, work)
+    while (
+        not future.done()
+        and (server_status := status(server)).is_running
+        and not server_status.is_paused
+    ):
+        futures.wait([future], POLL_S)

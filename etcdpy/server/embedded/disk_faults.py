@@ -36,9 +36,9 @@ def wipe(server: Server) -> None:
 def damage(server: Server) -> None:
     """Kill a member, corrupt its write-ahead log, and start it again without waiting."""
     control.kill(server)
-    found = Path(server.data_dir, LOG_NAME).glob("*")
+    files = Path(server.data_dir, LOG_NAME).glob("*")
     # The newest segment holds the vote, so no snapshot makes up for it. A wiped member has none.
-    if path := max((one for one in found if names.SEGMENT.fullmatch(one.name)), default=None):
+    if path := max((file for file in files if names.SEGMENT.fullmatch(file.name)), default=None):
         with path.open("r+b") as file:
             file.seek(FILE_HEADER.size)
             file.write(_GARBAGE)

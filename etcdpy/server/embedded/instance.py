@@ -169,9 +169,9 @@ class Instance(Host):
         """In a forked child, let go of the parent's locks and sockets, and count as ended."""
         if self.stage is not Stage.ENDED:
             self.stage = Stage.ENDED
-            sockets = [one.socket for kind in self.plan.listeners for one in kind]
+            sockets = [listener.socket for kind in self.plan.listeners for listener in kind]
             sockets += self.loop.sockets if self.loop is not None else ()
-            forks.disconnect([*self._locks, *(one.fileno() for one in sockets)])
+            forks.disconnect([*self._locks, *(sock.fileno() for sock in sockets)])
 
     # The instance's thread
 
@@ -347,7 +347,9 @@ class Instance(Host):
             self._electing = spawn(hurry_election(member), "first election")
         # They stay open for the member that may replace this one.
         if plan.config.repairs_itself or plan.is_in_cluster:
-            borrowed = ([one._replace(is_borrowed=True) for one in kind] for kind in listeners)
+            borrowed = (
+                [listener._replace(is_borrowed=True) for listener in kind] for kind in listeners
+            )
             listeners = Listeners(*borrowed)
         try:
             is_serving = await startup.start_serving(member, listeners)

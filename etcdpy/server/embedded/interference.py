@@ -43,4 +43,4 @@ def _is_aiohttp_mocked(*names: str) -> bool:
     """Look only for `unittest.mock`, because tracing libraries wrap the same methods harmlessly."""
     session = getattr(sys.modules.get("aiohttp"), "ClientSession", None)
     methods = (getattr(session, name, None) for name in names)
-    return any(hasattr(one, "assert_called") for one in (session, *methods))
+    return any(hasattr(patchable, "assert_called") for patchable in (session, *methods))

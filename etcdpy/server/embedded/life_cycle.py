@@ -162,7 +162,7 @@ class LifeCycle:
             end_all(instances, is_abrupt=True)
             self._finish()
             raise
-        return next((one.error for one in instances if one.error is not None), None)
+        return next((instance.error for instance in instances if instance.error is not None), None)
 
     async def _astop(self, *, is_abrupt: bool = False) -> Error | None:
         cancelled = None
@@ -191,7 +191,7 @@ class LifeCycle:
     def _stop_at_exit(self) -> None:
         if self._owner_pid != os.getpid():
             return
-        instances = [one for one in self._instances() if one.plan.host_loop is None]
+        instances = [instance for instance in self._instances() if instance.plan.host_loop is None]
         for instance in instances:
             instance.stop(is_abrupt=True)
         wait_until(instances, partial(_all_ended, instances), EXIT_TIMEOUT_S)
@@ -294,7 +294,9 @@ def _all_ended(instances: Sequence[Instance]) -> bool:
 
 def _has_ended(instances: Sequence[Instance]) -> bool:
     """Return whether all instances have ended, or one of them has ended with an error."""
-    return _all_ended(instances) or any(one.error and one.stage is Stage.ENDED for one in instances)
+    return _all_ended(instances) or any(
+        instance.error and instance.stage is Stage.ENDED for instance in instances
+    )
 
 
 def _raise_failure(instances: Sequence[Instance]) -> None:

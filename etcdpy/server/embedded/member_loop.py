@@ -79,7 +79,9 @@ class MemberLoop:
     ) -> asyncio.TimerHandle:
         """Call `callback` after `delay_s` seconds."""
         if len(self._timers) >= self._timers_max:
-            self._timers = {key: one for key, one in self._timers.items() if not one.cancelled()}
+            self._timers = {
+                key: timer for key, timer in self._timers.items() if not timer.cancelled()
+            }
             self._timers_max = max(_TIMERS_MIN, 2 * len(self._timers))
         key = object()
         timer = self._timers[key] = self._loop.call_later(
@@ -164,11 +166,11 @@ class MemberLoop:
         """
         await sleep(0)  # a closed transport releases its socket in the next iteration
         for how in (socket.SHUT_RD, socket.SHUT_RDWR):
-            for each in self.sockets:
+            for sock in self.sockets:
                 with suppress(OSError):
-                    each.shutdown(how)
+                    sock.shutdown(how)
             for _ in range(_CLOSE_POLLS_MAX):
-                if all(each.fileno() < 0 for each in self.sockets):
+                if all(sock.fileno() < 0 for sock in self.sockets):
                     return
                 await sleep(_CLOSE_POLL_S)
 

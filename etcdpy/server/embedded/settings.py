@@ -109,7 +109,7 @@ def _to_text(setting: Setting, value: object) -> str:
     if isinstance(value, (int, float)) and takes_number:
         return str(value).lower().removesuffix(".0")
     if isinstance(value, Mapping) and kind in (MEMBERS, GATE_LIST):
-        return ",".join(f"{key}={one}" for key, some in value.items() for one in _items(some))
+        return ",".join(f"{key}={text}" for key, values in value.items() for text in _items(values))
     is_list = "list" in kind.name or kind is MEMBERS or "-allowed-" in setting.flag
     if isinstance(value, (list, tuple, set, frozenset)) and is_list:
         return ",".join(_items(value))

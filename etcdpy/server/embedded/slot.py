@@ -86,9 +86,9 @@ class Slot:
         except errors.ConfigError as error:
             self._sockets.close()
             raise ConfigError(str(error)) from None
-        sockets = [one.socket for kind in listeners for one in kind]
+        sockets = [listener.socket for kind in listeners for listener in kind]
         self._addresses = [
-            (s.family, s.getsockname()) for s in sockets if s.family != socket.AF_UNIX
+            (sock.family, sock.getsockname()) for sock in sockets if sock.family != socket.AF_UNIX
         ]
         clients = _bound(config.client_urls, listeners.clients)
         count = len(config.listen_client_urls)
@@ -96,7 +96,7 @@ class Slot:
         self.values = values | {
             "listen_client_urls": clients[:count],
             "listen_client_http_urls": clients[count:],
-            "listen_peer_urls": tuple(sorted(_with_port(url, one) for url, one in peers)),
+            "listen_peer_urls": tuple(sorted(_with_port(url, listener) for url, listener in peers)),
             "listen_metrics_urls": _bound(config.listen_metrics_urls, listeners.metrics),
         }
         if not values.get("data_dir"):
