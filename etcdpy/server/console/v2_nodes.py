@@ -126,7 +126,7 @@ def read_history(tree: Tree, path: bytes, now_ns: int) -> Document:
     A refresh of the TTL is not a version.
     """
     inside = _inside(path)
-    found: dict[int, NodeView | None] = {}  # by index; None is a removal
+    versions: dict[int, NodeView | None] = {}  # by index; None is a removal
     expirations: set[int] = set()
     refreshes: set[int] = set()
     exists = False
@@ -139,17 +139,17 @@ def read_history(tree: Tree, path: bytes, now_ns: int) -> Document:
         is_removal = event.action in REMOVALS
         if node.key == inside and not node.is_dir:
             if is_removal or node.value is not None:  # the history drops old, large values
-                found[node.modified_index] = None if is_removal else node
+                versions[node.modified_index] = None if is_removal else node
             if event.prev_node is not None and event.prev_node.value is not None:
-                found[event.prev_node.modified_index] = event.prev_node
+                versions[event.prev_node.modified_index] = event.prev_node
             exists = not is_removal
         elif is_removal and exists and inside.startswith(node.key + b"/"):
-            found[event.index] = None
+            versions[event.index] = None
             exists = False
     nodes: list[Document] = []
     size = 0
-    for index in sorted(found.keys() - refreshes, reverse=True)[:HISTORY_VERSIONS_MAX]:
-        version = found[index]
+    for index in sorted(versions.keys() - refreshes, reverse=True)[:HISTORY_VERSIONS_MAX]:
+        version = versions[index]
         if version is None:
             is_expired = index in expirations
             nodes.append({"index": str(index), "is_deleted": True, "is_expired": is_expired})
