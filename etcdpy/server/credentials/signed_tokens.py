@@ -76,6 +76,6 @@ def _is_current(claims: dict[str, Any], now_s: float) -> bool:
     """Return whether a token is valid now. Its three time claims are optional (RFC 7519)."""
     expires_s = claims.get("exp", now_s + 1)
     starts_s = claims.get("nbf", 0), claims.get("iat", 0)
-    if not all(isinstance(one, int | float) for one in (expires_s, *starts_s)):
+    if not all(isinstance(time_s, int | float) for time_s in (expires_s, *starts_s)):
         return False
-    return bool(all(one < int(now_s) + 1 for one in starts_s) and now_s < expires_s)
+    return bool(all(start_s < int(now_s) + 1 for start_s in starts_s) and now_s < expires_s)
