@@ -165,21 +165,21 @@ class _Session:
         """Add members to `registrations` until all have registered. Raises: RegistryError."""
         index = registrations.server_index + 1
         while (missing := registrations.size - len(registrations.nodes)) > 0:
-            found = len(registrations.nodes)
+            peer_count = len(registrations.nodes)
             self._log(
-                f"found {found} peer(s), waiting for {missing} more",
+                f"found {peer_count} peer(s), waiting for {missing} more",
                 "found peers from discovery server; waiting for more",
-                {"found_peers": found, "needed_peers": missing},
+                {"found_peers": peer_count, "needed_peers": missing},
             )
             node = await self._registry.wait(self._token, index, is_recursive=True)
             index = node.modified_index + 1
             self._log_peer(node)
             registrations.nodes.append(node)
-        found = len(registrations.nodes)
+        peer_count = len(registrations.nodes)
         self._log(
-            f"found {found} needed peer(s)",
+            f"found {peer_count} needed peer(s)",
             "found all needed peers from discovery server",
-            {"found_peers": found},
+            {"found_peers": peer_count},
         )
 
     def _log_registrations(self, registrations: _Registrations) -> None:

@@ -127,11 +127,11 @@ class _Discovery:
                 self._logged.add(key)
                 extra = logs.fields("found peer from discovery service", memberInfo=value)
                 log.log(NOTICE, "found peer from discovery service: %s", value, extra=extra)
-        found = len(registrations.members)
-        event = "waiting for peers" if found < registrations.size else "found all needed peers"
+        peer_count = len(registrations.members)
+        event = "waiting for peers" if peer_count < registrations.size else "found all needed peers"
         event += " from discovery service"
-        extra = logs.fields(event, clusterSize=registrations.size, found_peers=found)
-        log.log(NOTICE, "%s: %d of %d", event, found, registrations.size, extra=extra)
+        extra = logs.fields(event, clusterSize=registrations.size, found_peers=peer_count)
+        log.log(NOTICE, "%s: %d of %d", event, peer_count, registrations.size, extra=extra)
 
     async def _back_off(self, error: RequestFailedError) -> None:
         self._retry_count += 1
