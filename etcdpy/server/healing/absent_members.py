@@ -23,8 +23,10 @@ def find_urls(view: View, asking: Collection[JoinRequest]) -> list[str]:
     if view.leader_id != view.own_id:
         return []
     known = {url for request in asking for url in request.peer_urls}
-    absent = (one for one in view.members if one.id not in view.connected)
-    return [url for one in absent if known.isdisjoint(one.peer_urls) for url in one.peer_urls]
+    absent = (member for member in view.members if member.id not in view.connected)
+    return [
+        url for member in absent if known.isdisjoint(member.peer_urls) for url in member.peer_urls
+    ]
 
 
 async def poll(

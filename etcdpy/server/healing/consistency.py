@@ -179,7 +179,9 @@ class ConsistencyChecker:
             return {}
         self._reports = {self._own_id: self._make_report()}
         members = [peer.member_id for peer in transport.peers if not peer.is_unknown]
-        self._awaited = {one for one in members if transport.send_service_message(one, query)}
+        self._awaited = {
+            member_id for member_id in members if transport.send_service_message(member_id, query)
+        }
         self._has_reports.clear()
         with suppress(TimeoutError):
             async with asyncio.timeout(REPORT_TIMEOUT_S if self._awaited else 0):
@@ -191,12 +193,14 @@ class ConsistencyChecker:
         now_s = running_loop().time()
         if self._differing_since_s is None:
             self._differing_since_s = now_s
-        self._rebuilds = [one for one in self._rebuilds if now_s - one[1] < _DAY_S]
+        self._rebuilds = [rebuild for rebuild in self._rebuilds if now_s - rebuild[1] < _DAY_S]
         rebuilt = [member_id for member_id, _ in self._rebuilds]
         # Among different releases, the minority may be the one without the bug.
         can_rebuild = all(report.release == __version__ for report in reports.values()) and all(
-            one in reports and reports[one].repairs_itself and rebuilt.count(one) < REBUILDS_MAX
-            for one in finding.suspects
+            suspect in reports
+            and reports[suspect].repairs_itself
+            and rebuilt.count(suspect) < REBUILDS_MAX
+            for suspect in finding.suspects
         )
         given = Circumstances(
             self._config.repairs_itself,

@@ -55,7 +55,7 @@ def decode(payload: bytes) -> Query | Report | Order | Notice:
                 return Query()
             case [1, bool(repairs_itself), str(release), list(rows)]:
                 return Report(repairs_itself, release, [_read_sample(row) for row in rows])
-            case [2, int(index_min), list(donors)] if all(type(one) is int for one in donors):
+            case [2, int(index_min), list(donors)] if all(type(donor) is int for donor in donors):
                 return Order(index_min, donors)
             case [3]:
                 return Notice()

@@ -42,7 +42,7 @@ class KnownStores(NamedTuple):
                 continued.add(label_of(store))
             elif member_id in view.removals:
                 others.add(label_of(store))
-        vacant_ids = {one for one in view.stores if one not in bound}
+        vacant_ids = {member_id for member_id in view.stores if member_id not in bound}
         urls = frozenset(url for member in view.members for url in member.peer_urls)
         return cls(continued - others, others, vacant_ids, others - {*lost}, urls)
 

@@ -70,17 +70,19 @@ def find_mismatches(samples: Mapping[int, Iterable[Sample]]) -> list[Mismatch]:
     for member_id, own in samples.items():
         for sample in own:
             by_index.setdefault(sample.index, {})[member_id] = sample
-    differing = (found for _, found in sorted(by_index.items()) if len({*found.values()}) > 1)
+    differing = (
+        at_index for _, at_index in sorted(by_index.items()) if len({*at_index.values()}) > 1
+    )
     return [mismatch for mismatch in map(_compare, differing) if len(mismatch.groups) > 1]
 
 
 def _compare(samples: Mapping[int, Sample]) -> Mismatch:
     groups: list[frozenset[int]] = []
-    for group in group_equal({member_id: one.state for member_id, one in samples.items()}):
+    for group in group_equal({member_id: sample.state for member_id, sample in samples.items()}):
         changes = {member_id: samples[member_id].changes for member_id in group}
         split = group_equal({key: value for key, value in changes.items() if value is not None})
         groups += split if len(split) > 1 else [group]
-    return Mismatch(tuple(groups), len({one.log for one in samples.values()} - {None}) <= 1)
+    return Mismatch(tuple(groups), len({sample.log for sample in samples.values()} - {None}) <= 1)
 
 
 def find_diverged(mismatches: Sequence[Mismatch], voters: Collection[int]) -> Finding:
@@ -94,7 +96,9 @@ def find_diverged(mismatches: Sequence[Mismatch], voters: Collection[int]) -> Fi
         return 2 * len(group.intersection(voters)) > len(voters)
 
     logs_agree = all(mismatch.logs_agree for mismatch in mismatches)
-    majorities = [group for one in mismatches for group in one.groups if is_majority(group)]
+    majorities = [
+        group for mismatch in mismatches for group in mismatch.groups if is_majority(group)
+    ]
     trusted = frozenset.intersection(*majorities) if majorities else frozenset()
     suspects: set[int] = set()
     is_split = False

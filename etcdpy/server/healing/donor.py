@@ -73,7 +73,9 @@ class Donor:
         expected = transport.bindings.expected(sender)
         if expected not in (b"", handshake.store_id):
             raise mismatch(sender, handshake.store_id, expected)
-        is_member = any(one.member_id == sender and not one.is_unknown for one in transport.peers)
+        is_member = any(
+            peer.member_id == sender and not peer.is_unknown for peer in transport.peers
+        )
         if not (expected and is_member):
             raise later(f"it does not know member {sender:x} yet")
 
@@ -95,7 +97,9 @@ class Donor:
             replica.snapshotter.request()
             replica.snapshotter.note_applied(replica.applier.applied)
             raise later("it is taking a snapshot")
-        history = terms.to_entries(one for one in status.applied_terms() if one.index <= meta.index)
+        history = terms.to_entries(
+            start for start in status.applied_terms() if start.index <= meta.index
+        )
         own_id = replica.member_id
         return Message(
             MessageKind.SNAPSHOT, to, own_id, status.term, entries=history, snapshot=meta

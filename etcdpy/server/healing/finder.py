@@ -75,12 +75,23 @@ class Finder:
     async def _identify(self, url: str) -> None:
         """Pass on each result at once, because another URL may take until its timeout."""
         transport = self._transport
-        found = next((peer.member_id for peer in transport.peers if peer.connected_url == url), 0)
-        found = found or await transport.dialer.identify(url, transport.limits.dial_timeout_s)
-        occupants = {other: one for other, one in self._occupants.items() if other != url}
+        member_id = next(
+            (peer.member_id for peer in transport.peers if peer.connected_url == url), 0
+        )
+        member_id = member_id or await transport.dialer.identify(
+            url, transport.limits.dial_timeout_s
+        )
+        occupants = {
+            other_url: occupant_id
+            for other_url, occupant_id in self._occupants.items()
+            if other_url != url
+        }
         # A member that this one has not heard of may have replaced a peer. Dial it, as etcd would.
-        if found in (transport.identity.member_id, *(peer.member_id for peer in transport.peers)):
-            occupants[url] = found
+        if member_id in (
+            transport.identity.member_id,
+            *(peer.member_id for peer in transport.peers),
+        ):
+            occupants[url] = member_id
         self._occupants = occupants
         for peer in transport.peers:
             peer.set_occupants(occupants)

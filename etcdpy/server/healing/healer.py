@@ -127,7 +127,9 @@ class Healer:
         view = self._observe()
         waits = self._planner.explain(view)
         if not self.is_enabled:
-            idle = [one.id for one in view.members if one.is_learner and one.id in waits]
+            idle = [
+                member.id for member in view.members if member.is_learner and member.id in waits
+            ]
             waits |= dict.fromkeys(idle, "the leader runs without --auto-repair")
         return waits
 
@@ -156,7 +158,9 @@ class Healer:
     async def _poll_absent_members(self) -> None:
         client = self._replica.transport.dialer.client
         await absent_members.poll(
-            lambda: absent_members.find_urls(self._observe(), [j.request for j in self.joiners]),
+            lambda: absent_members.find_urls(
+                self._observe(), [joiner.request for joiner in self.joiners]
+            ),
             lambda url: fetch_response(client, url, self._credentials, None),
             partial(self._respond, consent=join_rules.Consent(True, False, False)),
         )
@@ -164,7 +168,7 @@ class Healer:
     def _report_standby(self) -> None:
         replica = self._replica
         listed = stored_membership.list_members(replica.tree) if replica.status.is_learner else []
-        is_managed = any(one.id == replica.member_id and one.is_managed for one in listed)
+        is_managed = any(member.id == replica.member_id and member.is_managed for member in listed)
         if is_managed and 0 < stored_membership.cluster_size(replica.tree) <= len(
             replica.status.conf.voters
         ):
@@ -248,15 +252,15 @@ class Healer:
     async def _confirm_at(self, request: JoinRequest, url: str) -> str:
         client = self._replica.transport.dialer.client
         try:
-            found = await fetch_response(client, url, self._credentials, None)
+            response = await fetch_response(client, url, self._credentials, None)
         except PeerError as error:
             return f"the leader cannot reach it at {url}: {error}; {_URL_REMEDY}"
-        is_there = join_rules.is_joiner(request, found)
+        is_there = join_rules.is_joiner(request, response)
         return "" if is_there else f"the leader finds another process at {url}; {_URL_REMEDY}"
 
     def _remember(self, request: JoinRequest, response: JoinResponse) -> None:
         url = request.peer_urls[0]
-        self._joiners = {one.request.peer_urls[0]: one for one in self.joiners}
+        self._joiners = {joiner.request.peer_urls[0]: joiner for joiner in self.joiners}
         self._joiners.pop(url, None)
         if response.verdict is Verdict.WAIT and len(self._joiners) < join_rules.MEMBERS_MAX:
             self._joiners[url] = WaitingJoiner(request, response.reason, running_loop().time())
@@ -322,13 +326,18 @@ class Healer:
             members=listed,
             removals=stored_membership.removals(tree),
             size=stored_membership.cluster_size(tree),
-            stores={one.id: transport.bindings.expected(one.id) for one in listed},
-            connected={identity.member_id, *(m.id for m in listed if transport.is_active(m.id))},
-            match={member_id: each.match for member_id, each in status.progress.items()},
+            stores={member.id: transport.bindings.expected(member.id) for member in listed},
+            connected={
+                identity.member_id,
+                *(member.id for member in listed if transport.is_active(member.id)),
+            },
+            match={member_id: progress.match for member_id, progress in status.progress.items()},
             now_s=running_loop().time(),
             unix_s=self._replica.clock.now_ns() // 1_000_000_000,
             receiving={
-                one for one, each in status.progress.items() if each.state is ProgressState.SNAPSHOT
+                member_id
+                for member_id, progress in status.progress.items()
+                if progress.state is ProgressState.SNAPSHOT
             },
         )
         self._planner.observe(view)

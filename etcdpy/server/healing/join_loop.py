@@ -121,11 +121,13 @@ class JoinLoop:
         """Turn the member list of a release that knows no join requests into a response."""
         request = self._joiner.request
         members = cluster.members
-        if not request.seeds and not any(one.name for one in members):
+        if not request.seeds and not any(member.name for member in members):
             return _OLDER_RELEASE  # it is being founded, which this member takes part in as usual
         if request.loss is Loss.REMOVED and request.cluster_id == cluster.id:
             return JoinResponse(Verdict.REJECTED, "only an operator can have removed this member")
-        own = next((one for one in members if {*one.peer_urls} & {*request.peer_urls}), None)
+        own = next(
+            (member for member in members if {*member.peer_urls} & {*request.peer_urls}), None
+        )
         is_empty = request.loss in (Loss.NEW, Loss.EMPTY)
         if own is None or own.name or own.id == request.former_id or not is_empty:
             return JoinResponse(Verdict.WAIT, _OLDER_RELEASE, members=members)

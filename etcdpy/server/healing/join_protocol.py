@@ -112,8 +112,10 @@ class JoinResponse(NamedTuple):
         with _parsing("response"):
             fields = json.loads(body)
             verdict = Verdict(fields["verdict"])
-            members = [Member(_number(one), _urls(urls)) for one, urls in fields["members"]]
-            ids = {one.id for one in members if one.id and one.peer_urls}
+            members = [
+                Member(_number(listed_id), _urls(urls)) for listed_id, urls in fields["members"]
+            ]
+            ids = {member.id for member in members if member.id and member.peer_urls}
             if len(members) > URLS_MAX or len(ids) < len(members):
                 raise ValueError("the member list is invalid")
             member_id = _number(fields["member_id"])

@@ -81,7 +81,7 @@ def respond(
     for member in view.members:
         if member.is_managed and view.stores[member.id] == request.store_id:
             return response(Verdict.ACCEPTED, member_id=member.id)
-    old = next((one for one in members if {*one.peer_urls} & {*request.peer_urls}), None)
+    old = next((member for member in members if {*member.peer_urls} & {*request.peer_urls}), None)
     if founders:
         is_founder = old is not None and request.loss is Loss.NEW
         verdict = Verdict.FOUND if is_founder else Verdict.WAIT
@@ -122,14 +122,17 @@ def is_confirmed(dialled: Decision, current: Decision) -> bool:
 
     Otherwise a slow dial could make a joiner that has died replace the one that came after it.
     """
-    one = dialled.change
-    other = current.change
-    return (one.replaces, peer_urls_of(one)) == (other.replaces, peer_urls_of(other))
+    dialled_change = dialled.change
+    current_change = current.change
+    return (dialled_change.replaces, peer_urls_of(dialled_change)) == (
+        current_change.replaces,
+        peer_urls_of(current_change),
+    )
 
 
 def _explain_founding(founders: Sequence[Member], view: View) -> str:
     """Point to this founder, which knows what delays its admission or the first election."""
-    url = next((one.peer_urls[0] for one in founders if one.id == view.own_id), "")
+    url = next((member.peer_urls[0] for member in founders if member.id == view.own_id), "")
     founder = f"the founder at {url}" if url else f"member {view.own_id:x}"
     return f"the cluster is being founded; if that lasts, ask {founder}: its /readyz says why"
 
@@ -152,14 +155,14 @@ def _find_original(request: JoinRequest, view: View, planner: Planner) -> str:
     if not (former_id and request.cluster_id):  # no store of this cluster has had that ID
         return ""
     has_successor = view.removals.get(former_id) == Removal.REPLACED and any(
-        one.name == request.name and one.id in view.connected for one in view.members
+        member.name == request.name and member.id in view.connected for member in view.members
     )
     if planner.is_copy(former_id, request.peer_urls, view) or has_successor:
         return (
             f"its data directory is a copy of that of member {former_id:x}, which another process"
             f" has run since; {_COPY_REMEDY}"
         )
-    original = next((one for one in view.members if one.id == former_id), None)
+    original = next((member for member in view.members if member.id == former_id), None)
     if original is None or view.leader_id != view.own_id or planner.stays_away(original, view):
         return ""
     # The original may only be restarting.
@@ -238,7 +241,7 @@ def _replace(
             f"{describe(old)} has this peer URL and is still connected; stop the other process, or"
             " correct --initial-advertise-peer-urls"
         )
-    if any(one.id == request.former_id != old.id for one in view.members):
+    if any(member.id == request.former_id != old.id for member in view.members):
         return (
             f"{describe(old)} has this peer URL, but the data directory belongs to member"
             f" {request.former_id:x}; correct the URL, or remove one of the two members"
@@ -274,7 +277,7 @@ def _learner(
 def _new_id(request: JoinRequest, view: View) -> int:
     """Return the joiner's member ID. It may have lost an earlier one before it learned of it."""
     member_id = int.from_bytes(request.store_id[:8], "big") or 1
-    taken = {member.id for member in view.members}  # no member can be replaced by itself
-    while view.removals.get(member_id) or member_id in taken:
+    used_ids = {member.id for member in view.members}  # no member can be replaced by itself
+    while view.removals.get(member_id) or member_id in used_ids:
         member_id = member_id % UINT64_MAX + 1
     return member_id

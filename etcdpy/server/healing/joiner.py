@@ -89,26 +89,38 @@ class Joiner:
 
         Act on None and on `Verdict.FOUND` only after listening for the peers of an earlier store.
         """
-        found = [one for one in responses.values() if isinstance(one, JoinResponse)]
-        found.sort(key=lambda one: not one.is_continued)  # not every member has met an old store
+        received = [
+            response for response in responses.values() if isinstance(response, JoinResponse)
+        ]
+        received.sort(
+            key=lambda response: not response.is_continued
+        )  # not every member has met an old store
         for verdict in (Verdict.REJECTED, Verdict.ACCEPTED):
-            if chosen := next((one for one in found if one.verdict is verdict), None):
+            if chosen := next(
+                (response for response in received if response.verdict is verdict), None
+            ):
                 return chosen
-        if waits := [one for one in found if one.verdict is Verdict.WAIT]:
-            self.learn(url for one in waits for member in one.members for url in member.peer_urls)
-            if any(one.cluster_id for one in waits):
+        if waits := [response for response in received if response.verdict is Verdict.WAIT]:
+            self.learn(url for wait in waits for member in wait.members for url in member.peer_urls)
+            if any(wait.cluster_id for wait in waits):
                 self._rule_out_founding()
-            best = max(waits, key=lambda one: one.is_final)
+            best = max(waits, key=lambda wait: wait.is_final)
             # The leader may be among those that reject the request.
             return best if best.is_final else _blame_token(responses) or best
-        joiners = {one.request.store_id: one.request for one in found if one.request is not None}
-        for one in (self.request, *joiners.values()):
-            if one.loss is not Loss.NEW:
+        joiners = {
+            response.request.store_id: response.request
+            for response in received
+            if response.request is not None
+        }
+        for joiner in (self.request, *joiners.values()):
+            if joiner.loss is not Loss.NEW:
                 self._rule_out_founding()
-                return _blame_token(responses) or self._decide_after_loss(one, responses, now_s)
+                return _blame_token(responses) or self._decide_after_loss(joiner, responses, now_s)
         if not self.request.seeds:
             return self._delay_bootstrap(responses)
-        if founding := next((one for one in found if one.verdict is Verdict.FOUND), None):
+        if founding := next(
+            (response for response in received if response.verdict is Verdict.FOUND), None
+        ):
             return self._follow(founding, responses)
         return self._found(responses, list(joiners.values()), now_s)
 
@@ -130,7 +142,11 @@ class Joiner:
     def _select_listed(self, responses: Responses) -> Responses:
         """Return the responses from the addresses that `--join` lists or resolves to."""
         seeds = self.request.seeds
-        return {url: one for url, one in responses.items() if url in seeds or url not in self.urls}
+        return {
+            url: response
+            for url, response in responses.items()
+            if url in seeds or url not in self.urls
+        }
 
     def _rule_out_founding(self) -> None:
         """Remember that a cluster exists, in case its members fall silent."""
@@ -139,7 +155,9 @@ class Joiner:
 
     def _follow(self, founding: JoinResponse, responses: Responses) -> JoinResponse:
         """Return `founding` if no other founder can have been part of a running cluster."""
-        others = [one.peer_urls[0] for one in founding.members if one.id != founding.member_id]
+        others = [
+            founder.peer_urls[0] for founder in founding.members if founder.id != founding.member_id
+        ]
         self.learn(others)  # DNS may omit them
         if silent := _select_silent({url: responses.get(url, "not asked yet") for url in others}):
             return _wait_for_founders(silent)
@@ -148,8 +166,10 @@ class Joiner:
     def _found(
         self, responses: Responses, joiners: list[JoinRequest], now_s: float
     ) -> JoinResponse:
-        self._seen_s = {url: at for url, at in self._seen_s.items() if now_s - at < REMEMBER_S}
-        self._seen_s |= {one.peer_urls[0]: now_s for one in joiners}
+        self._seen_s = {
+            url: seen_s for url, seen_s in self._seen_s.items() if now_s - seen_s < REMEMBER_S
+        }
+        self._seen_s |= {joiner.peer_urls[0]: now_s for joiner in joiners}
         self.request = self.request._replace(candidates=tuple(sorted(self._seen_s)[:URLS_MAX]))
         if silent := _select_silent(responses):
             # A machine that rejects the token is running, perhaps in a cluster that serves.
@@ -160,12 +180,12 @@ class Joiner:
                 f" ({_summary(responses)}); start them, and check that their peer URLs can be"
                 f" reached; {UNLISTED_REMEDY}"
             )
-        joiners.sort(key=lambda one: one.peer_urls)
+        joiners.sort(key=lambda joiner: joiner.peer_urls)
         if obstacle := _find_obstacle(self.request, joiners):
             return _wait(obstacle)
         founders = [
-            Member(derive_member_id(one.peer_urls, self._cluster_token), one.peer_urls)
-            for one in joiners[: self.request.size]
+            Member(derive_member_id(joiner.peer_urls, self._cluster_token), joiner.peer_urls)
+            for joiner in joiners[: self.request.size]
         ]
         return JoinResponse(Verdict.FOUND, member_id=founders[0].id, members=tuple(founders))
 
@@ -175,7 +195,7 @@ def _find_obstacle(own: JoinRequest, joiners: list[JoinRequest]) -> str:
     for other in joiners:
         if (other.seeds, other.size) != (own.seeds, own.size):
             return f"{other.name} has another --join or --cluster-size; give all the same values"
-    urls = [url for one in joiners for url in one.peer_urls]
+    urls = [url for joiner in joiners for url in joiner.peer_urls]
     if len(urls) != len({*urls}):
         return "two members have the same --initial-advertise-peer-urls; give each its own"
     # A single URL that no member advertises is a DNS name, which may not list them all yet.
@@ -185,8 +205,10 @@ def _find_obstacle(own: JoinRequest, joiners: list[JoinRequest]) -> str:
             f"founding a cluster needs {own.size} members, and {len(joiners)} were found; start the"
             " others, and check that the name in --join resolves to all of them"
         )
-    candidates = tuple(one.peer_urls[0] for one in joiners)
-    if names := {one.name: None for one in (*joiners, own) if one.candidates != candidates}:
+    candidates = tuple(joiner.peer_urls[0] for joiner in joiners)
+    if names := {
+        joiner.name: None for joiner in (*joiners, own) if joiner.candidates != candidates
+    }:
         return (
             f"the members have not all found each other yet; it waits for {', '.join(names)};"
             f" {_DISAGREEMENT_REMEDY}"
@@ -199,7 +221,9 @@ def _find_obstacle(own: JoinRequest, joiners: list[JoinRequest]) -> str:
 def _blame_token(responses: Responses) -> JoinResponse | None:
     """Return the reason to wait if a peer runs, but with another token."""
     silent = _select_silent(responses)
-    rejections = {url: one for url, one in silent.items() if WRONG_TOKEN in one or NO_TOKEN in one}
+    rejections = {
+        url: error for url, error in silent.items() if WRONG_TOKEN in error or NO_TOKEN in error
+    }
     if not rejections:
         return None
     return _wait(f"its peers have another join token ({_summary(rejections)}); {_TOKEN_REMEDY}")
@@ -215,8 +239,15 @@ def _explain_loss(former: JoinRequest, responses: Responses) -> JoinResponse:
 
 def list_joiners(responses: Responses) -> list[JoinRequest]:
     """Return the processes that have responded, or none unless a joiner is at every URL."""
-    found = [one.request if isinstance(one, JoinResponse) else None for one in responses.values()]
-    return [*{one.store_id: one for one in found if one}.values()] if all(found) else []
+    requests = [
+        response.request if isinstance(response, JoinResponse) else None
+        for response in responses.values()
+    ]
+    return (
+        [*{request.store_id: request for request in requests if request}.values()]
+        if all(requests)
+        else []
+    )
 
 
 def _wait(reason: str) -> JoinResponse:
@@ -231,11 +262,11 @@ def _wait_for_founders(responses: Responses) -> JoinResponse:
 
 
 def _select_silent(responses: Responses) -> dict[str, str]:
-    return {url: one for url, one in responses.items() if isinstance(one, str)}
+    return {url: response for url, response in responses.items() if isinstance(response, str)}
 
 
 def _summary(responses: Responses) -> str:
-    errors = [f"{url}: {one}" for url, one in _select_silent(responses).items()]
+    errors = [f"{url}: {error}" for url, error in _select_silent(responses).items()]
     if len(errors) > _NAMED_MAX:
         errors[_NAMED_MAX:] = [f"and {len(errors) - _NAMED_MAX} more"]
     return "; ".join(errors) or "it knows of no other member"

@@ -72,7 +72,7 @@ class Mover:
         own_id = self._transport.identity.member_id
         while self._flag:
             listed = self._cluster.members if is_current() else ()
-            if own := next((one for one in listed if one.id == own_id), None):
+            if own := next((member for member in listed if member.id == own_id), None):
                 # A proposal that has timed out may still be committed, so watch the member list.
                 if self._proposed and own.peer_urls == self._flag:
                     journal.record(Action.MOVE, own_id, self._proposed)
@@ -122,14 +122,18 @@ class Mover:
             )
         dialer = self._transport.dialer
         timeout_s = self._transport.limits.dial_timeout_s
-        found = await asyncio.gather(*(dialer.identify(url, timeout_s) for url in self._flag))
-        astray = {url for url, one in zip(self._flag, found, strict=True) if one != own.id}
+        reached_ids = await asyncio.gather(*(dialer.identify(url, timeout_s) for url in self._flag))
+        astray = {
+            url
+            for url, reached_id in zip(self._flag, reached_ids, strict=True)
+            if reached_id != own.id
+        }
         for other in self._cluster.members:
-            if other.id != own.id and (taken := astray.intersection(other.peer_urls)):
-                url = min(taken)
+            if other.id != own.id and (contested := astray.intersection(other.peer_urls)):
+                url = min(contested)
                 return f"{url} belongs to {describe(other)}, and does not lead to this member"
         # A typing error, or the plain URL that an unset flag gets with a listener on 0.0.0.0.
-        if own.id not in found:
+        if own.id not in reached_ids:
             return "it cannot reach itself there; if its peers can, use 'etcdctl member update'"
         return ""
 

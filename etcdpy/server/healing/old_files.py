@@ -114,8 +114,8 @@ class OldFiles:
         for number in await to_thread(set_aside.list_stores, files, layout):
             if not number.isdigit():
                 return f"no repair has created {number}"
-            found = await to_thread(_read_store, files, layout, number)
-            if found is not None and (doubt := self._compare(*found)):
+            old_store = await to_thread(_read_store, files, layout, number)
+            if old_store is not None and (doubt := self._compare(*old_store)):
                 return f"in {number}, {doubt}"
         return ""
 
@@ -130,7 +130,7 @@ class OldFiles:
         if index > status.applied or find_term_at(starts, index) != term:
             return f"entry {index} of term {term} is not known to the cluster"
         # After a rollback, a term can have had two leaders; see `consensus.terms`.
-        start = next(one for one in starts if one.term == term)
+        start = next(term_start for term_start in starts if term_start.term == term)
         if start.fingerprint == UNKNOWN or start in old_starts:
             return ""
         is_stored = storage.first_index() <= index <= storage.last_index()

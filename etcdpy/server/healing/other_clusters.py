@@ -39,11 +39,11 @@ class OtherClusters:
     def find_problems(self) -> Iterator[Problem]:
         """Yield a problem for each address that belongs to another cluster."""
         own = self._transport.identity
-        urls = sorted([*own.peer_urls[:1], *(one.urls[0] for one in self._transport.peers)])
+        urls = sorted([*own.peer_urls[:1], *(peer.urls[0] for peer in self._transport.peers)])
         for url, (cluster_id, _) in self._confirmed.items():
             cause = (
                 f"{url} in --join belongs to another cluster ({cluster_id:x}) than"
-                f" {', '.join(one for one in urls if one != url)} ({own.cluster_id:x})"
+                f" {', '.join(own_url for own_url in urls if own_url != url)} ({own.cluster_id:x})"
             )
             yield Problem(Name.SPLIT, cause, SPLIT_REMEDY, CRITICAL)
 
@@ -51,7 +51,10 @@ class OtherClusters:
         urls = {*self._config.join} - {*self._config.initial_advertise_peer_urls}
         if len(self._config.join) == 1 and urls and not self._config.join[0].startswith("unix"):
             with suppress(OSError):  # the name may not resolve yet
-                urls = {pin_address(*one) for one in (await expand(urls.pop())).items()}
+                urls = {
+                    pin_address(*url_and_name)
+                    for url_and_name in (await expand(urls.pop())).items()
+                }
         return sorted(urls - {peer.connected_url for peer in self._transport.peers})
 
     async def _ask(self, url: str) -> tuple[int, int]:

@@ -66,10 +66,14 @@ class View(NamedTuple):
     @property
     def seat_holders(self) -> list[Member]:
         """The learners that have replaced voters, as far as the cluster has room for them."""
-        found = [one for one in _managed_learners(self) if one.repairs and not one.was_standby]
+        holders = [
+            learner
+            for learner in _managed_learners(self)
+            if learner.repairs and not learner.was_standby
+        ]
         # An earlier one may have lost its seat to a standby.
-        found.sort(key=lambda one: -one.repairs[-1])
-        return found[: max(0, self.size - len(self.voters))] if self.size else found
+        holders.sort(key=lambda learner: -learner.repairs[-1])
+        return holders[: max(0, self.size - len(self.voters))] if self.size else holders
 
     def decide(self, action: Action, change: ConfChange, detail: str) -> "Decision":
         """Return the decision for a change that must take effect only in this situation."""
@@ -124,25 +128,28 @@ class Planner:
         ids = [member.id for member in view.members]
         self._observe_silence(view, ids)
         self._keeps_up_since_s = {
-            one: self._keeps_up_since_s.get(one, now_s)
-            for one in ids
-            if one in view.connected and view.match.get(one, 0) >= commits[0][1]
+            member_id: self._keeps_up_since_s.get(member_id, now_s)
+            for member_id in ids
+            if member_id in view.connected and view.match.get(member_id, 0) >= commits[0][1]
         }
 
     def _observe_silence(self, view: View, ids: list[int]) -> None:
         """A member that connects or stores anything starts afresh."""
         last = max(view.commit, view.match.get(view.own_id, 0))
-        progress = {one: view.match.get(one, 0) if one in view.connected else -1 for one in ids}
+        progress = {
+            member_id: view.match.get(member_id, 0) if member_id in view.connected else -1
+            for member_id in ids
+        }
         since_s = {
-            one: at_s
-            for one, at_s in self._silent_since_s.items()
-            if progress.get(one) == self._progress.get(one)
+            member_id: at_s
+            for member_id, at_s in self._silent_since_s.items()
+            if progress.get(member_id) == self._progress.get(member_id)
         }
         self._progress = progress
         self._silent_since_s = {
-            one: since_s.get(one, view.now_s)
-            for one in ids
-            if one != view.own_id and progress[one] < last
+            member_id: since_s.get(member_id, view.now_s)
+            for member_id in ids
+            if member_id != view.own_id and progress[member_id] < last
         }
 
     def working_voters(self, view: View) -> list[Member]:
@@ -188,10 +195,14 @@ class Planner:
         learners = _managed_learners(view)
         if len(self.working_voters(view)) < majority(len(voters)):
             return None  # the change would stay in the log, and take effect when it is not needed
-        ready = [one for one in learners if self._kept_up_s(one, view) >= self.promote_after_s]
-        if due := [one for one in ready if self._has_seat(one, view)]:
+        ready = [
+            learner
+            for learner in learners
+            if self._kept_up_s(learner, view) >= self.promote_after_s
+        ]
+        if due := [learner for learner in ready if self._has_seat(learner, view)]:
             # The learner that has kept up longest comes first, so that the choice is stable.
-            best = max(due, key=lambda one: self._kept_up_s(one, view))
+            best = max(due, key=lambda learner: self._kept_up_s(learner, view))
             change = change_to_add(replace(best, is_learner=False))
             return view.decide(Action.PROMOTE, change, f"promoted {describe(best)} to a voter")
         for voter in voters if ready and len(voters) == view.size else ():
@@ -219,7 +230,7 @@ class Planner:
                 due = f"will be promoted after keeping up for {self.promote_after_s:g} s"
                 waits[learner.id] = self.find_obstacle(view) or due
         has_standby = len(view.voters) == view.size and any(
-            one.id in self._keeps_up_since_s for one in learners
+            learner.id in self._keeps_up_since_s for learner in learners
         )
         working = self.working_voters(view)
         for voter in view.voters:
@@ -232,7 +243,7 @@ class Planner:
 
     def _has_seat(self, learner: Member, view: View) -> bool:
         """Return whether the cluster lacks a voter, and keeps that seat for no other learner."""
-        held = [one for one in view.seat_holders if not self.stays_away(one, view)]
+        held = [holder for holder in view.seat_holders if not self.stays_away(holder, view)]
         return not view.size or learner in held or len(view.voters) + len(held) < view.size
 
     def _kept_up_s(self, member: Member, view: View) -> float:

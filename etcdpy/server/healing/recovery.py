@@ -124,8 +124,8 @@ class Surveyor:
         start = self._start
         status = self._status
         members = list_members(start.tree)
-        connected = tuple(one.id for one in members if self._transport.is_active(one.id))
-        voters = {one.id for one in members if not one.is_learner}
+        connected = tuple(member.id for member in members if self._transport.is_active(member.id))
+        voters = {member.id for member in members if not member.is_learner}
         has_quorum = len(voters & {start.member_id, *connected}) >= majority(len(voters))
         is_admitted = start.bindings.records.admission is not AdmissionState.WAITING
         last_index = start.storage.last_index()  # only stored entries were acknowledged
@@ -136,7 +136,7 @@ class Surveyor:
             name=self._name,
             last_term=start.storage.term(last_index),
             last_index=last_index,
-            has_data=is_admitted and any(one.id == start.member_id for one in members),
+            has_data=is_admitted and any(member.id == start.member_id for member in members),
             is_withdrawn=status.quarantine is not None,
             is_diverged=self._is_diverged(),
             leads_quorum=status.leader_id == start.member_id and has_quorum,
@@ -147,25 +147,29 @@ class Surveyor:
     async def _survey(self) -> Survey:
         start = self._start
         status = self._status
-        others = [one for one in list_members(start.tree) if one.id != start.member_id]
-        found = await asyncio.gather(*map(self._ask, others))
-        responses = {one.id: response for one, response in zip(others, found, strict=True)}
+        others = [member for member in list_members(start.tree) if member.id != start.member_id]
+        outcomes = await asyncio.gather(*map(self._ask, others))
+        responses = {member.id: response for member, response in zip(others, outcomes, strict=True)}
         members = list_members(start.tree)
-        for one in members:
-            if one.id != start.member_id:
-                responses.setdefault(one.id, "it has only just been added")
+        for member in members:
+            if member.id != start.member_id:
+                responses.setdefault(member.id, "it has only just been added")
         count = status.last_index - max(0, status.applied - recovery_rules.SETTLING_ENTRIES)
         has_change = recovery_rules.may_hold_change(status.newest_entries(count), count)
-        stores = {one.id: label_of(start.bindings.expected(one.id)) for one in members}
+        stores = {member.id: label_of(start.bindings.expected(member.id)) for member in members}
         own = self._describe_self()
         return Survey(own, members, stores, responses, has_change, self._is_behind_backup)
 
     async def _ask(self, member: Member) -> Survivor | str:
         # Without a quorum, a member cannot register its new address.
-        reached = [one.connected_url for one in self._transport.peers if one.member_id == member.id]
+        reached = [
+            peer.connected_url for peer in self._transport.peers if peer.member_id == member.id
+        ]
         urls = dict.fromkeys((*filter(None, reached), *member.peer_urls))
-        found = await asyncio.gather(*map(self._fetch, urls))
-        return next((one for one in found if isinstance(one, Survivor)), found[0])
+        responses = await asyncio.gather(*map(self._fetch, urls))
+        return next(
+            (response for response in responses if isinstance(response, Survivor)), responses[0]
+        )
 
     async def _fetch(self, url: str) -> Survivor | str:
         try:

@@ -49,12 +49,12 @@ class Survivor(NamedTuple):
         try:
             fields = json.loads(body)
             fields["connected"] = tuple(map(int, fields["connected"]))
-            found = cls(*(fields[name] for name in cls._fields))
+            survivor = cls(*(fields[name] for name in cls._fields))
         except (ValueError, TypeError, LookupError, ArithmeticError, RecursionError) as error:
             raise PeerError(f"invalid survey response: {error!s:.200}") from error
-        if [*map(type, found)] != [*map(type, cls())]:
+        if [*map(type, survivor)] != [*map(type, cls())]:
             raise PeerError("invalid survey response: a field has the wrong type")
-        return found
+        return survivor
 
 
 class Survey(NamedTuple):
@@ -88,7 +88,7 @@ def decide(survey: Survey) -> Plan | str:
     own = survey.own
     survivors = _find_survivors(survey)
     voters = {member.id for member in survey.members if not member.is_learner}
-    witnesses = {one.member_id for one in survivors if _is_sound(one)}
+    witnesses = {survivor.member_id for survivor in survivors if _is_sound(survivor)}
     if obstacle := _find_running_cluster(survey) or _find_own_defect(own):
         return obstacle
     if (count := len(voters & witnesses)) >= majority(len(voters)):
@@ -96,12 +96,12 @@ def decide(survey: Survey) -> Plan | str:
             f"{count} of {len(voters)} voters respond, which is a quorum; if they elect no leader,"
             " check their logs and the network between them"
         )
-    responded = {one.member_id for one in (own, *_responders(survey))}
-    for one in survivors:
-        if hidden := sorted({*one.connected} - responded):
+    responded = {responder.member_id for responder in (own, *_responders(survey))}
+    for survivor in survivors:
+        if hidden := sorted({*survivor.connected} - responded):
             return (
-                f"member {hidden[0]:x} is connected to {one.name} but does not say how recent its"
-                " log is; upgrade it or stop it, or try again if it has only just failed"
+                f"member {hidden[0]:x} is connected to {survivor.name} but does not say how recent"
+                " its log is; upgrade it or stop it, or try again if it has only just failed"
             )
     best = max(survivors, key=_rank)  # the first among equals is this member
     if best is not own:
@@ -112,20 +112,24 @@ def decide(survey: Survey) -> Plan | str:
         or survey.is_behind_backup
         or own.is_withdrawn
     )
-    alive = {one.member_id for one in survivors}
+    alive = {survivor.member_id for survivor in survivors}
     # A member that has never started has neither a store nor a name.
-    doubtful = [one for one in survey.members if one.id not in {own.member_id, *witnesses}]
-    stores = [survey.stores[one.id] for one in doubtful if one.name or survey.stores[one.id]]
+    doubtful = [member for member in survey.members if member.id not in {own.member_id, *witnesses}]
+    stores = [
+        survey.stores[member.id] for member in doubtful if member.name or survey.stores[member.id]
+    ]
     return Plan(
-        tuple(sorted(_name_of(one) for one in survey.members if one.id not in alive)),
+        tuple(sorted(_name_of(member) for member in survey.members if member.id not in alive)),
         may_lose_writes,
         tuple(stores) if may_lose_writes else (),
     )
 
 
 def _responders(survey: Survey) -> list[Survivor]:
-    found = (one for one in survey.responses.values() if isinstance(one, Survivor))
-    return [one for one in found if one.cluster_id == survey.own.cluster_id]
+    responders = (
+        response for response in survey.responses.values() if isinstance(response, Survivor)
+    )
+    return [responder for responder in responders if responder.cluster_id == survey.own.cluster_id]
 
 
 def _has_other_store(survey: Survey, one: Survivor) -> bool:
@@ -135,20 +139,25 @@ def _has_other_store(survey: Survey, one: Survivor) -> bool:
 def _find_survivors(survey: Survey) -> list[Survivor]:
     """Return this member, followed by the others that run with their data."""
     others = _responders(survey)
-    return [survey.own, *(o for o in others if o.has_data and not _has_other_store(survey, o))]
+    return [
+        survey.own,
+        *(other for other in others if other.has_data and not _has_other_store(survey, other)),
+    ]
 
 
 def _find_running_cluster(survey: Survey) -> str:
-    for one in (survey.own, *_responders(survey)):
-        if one.is_recovering and one is not survey.own:
-            return f"a recovery is in progress on {one.name}"
-        if one.leads_quorum and _has_other_store(survey, one):
+    for responder in (survey.own, *_responders(survey)):
+        if responder.is_recovering and responder is not survey.own:
+            return f"a recovery is in progress on {responder.name}"
+        if responder.leads_quorum and _has_other_store(survey, responder):
             return (
-                f"{one.name} has lost its data and leads a second cluster; stop that cluster's"
-                f" members; on each, {SAVE_FIRST} remove its data directory"
+                f"{responder.name} has lost its data and leads a second cluster; stop that"
+                f" cluster's members; on each, {SAVE_FIRST} remove its data directory"
             )
-        if one.leads_quorum:
-            return f"the cluster has a quorum, led by {one.name}, so there is nothing to recover"
+        if responder.leads_quorum:
+            return (
+                f"the cluster has a quorum, led by {responder.name}, so there is nothing to recover"
+            )
     return ""
 
 
@@ -179,22 +188,22 @@ def describe(survey: Survey) -> tuple[str, ...]:
     """Return a line about each member."""
     lines = []
     for member in sorted(survey.members, key=_name_of):
-        found = survey.responses.get(member.id, survey.own)
-        if isinstance(found, str):
-            state = f"lost: {found}"
-        elif found.cluster_id != survey.own.cluster_id:
+        response = survey.responses.get(member.id, survey.own)
+        if isinstance(response, str):
+            state = f"lost: {response}"
+        elif response.cluster_id != survey.own.cluster_id:
             state = "lost: a member of another cluster has its peer URL"
-        elif not found.has_data or _has_other_store(survey, found):
+        elif not response.has_data or _has_other_store(survey, response):
             state = "lost: it runs without its data"
         else:
-            state = f"log ends at index {found.last_index} of term {found.last_term}"
-            if found.member_id != member.id:
-                state = f"member {found.member_id:x} has its peer URL; that {state}"
-            elif found.is_withdrawn:
+            state = f"log ends at index {response.last_index} of term {response.last_term}"
+            if response.member_id != member.id:
+                state = f"member {response.member_id:x} has its peer URL; that {state}"
+            elif response.is_withdrawn:
                 state += "; it has withdrawn from the cluster"
-            elif found.is_diverged:
+            elif response.is_diverged:
                 state += "; its state may have diverged"
         role = "learner" if member.is_learner else "voter"
-        place = ", this member" if found is survey.own else ""
+        place = ", this member" if response is survey.own else ""
         lines.append(f"{_name_of(member)} ({role} {member.id:x}{place}): {state}")
     return tuple(lines)

@@ -60,8 +60,11 @@ class Resize(AsyncMethod):
         listed = backend.members()
         own_id = backend.member_id
         active_for_s = backend.reconfiguration.active_for_s
-        connected = {own_id, *(one.id for one in listed if active_for_s(one.id) is not None)}
-        named = [one for one in listed if f"{one.id:x}" in request.remove]
+        connected = {
+            own_id,
+            *(member.id for member in listed if active_for_s(member.id) is not None),
+        }
+        named = [member for member in listed if f"{member.id:x}" in request.remove]
         if self._level.current < SELF_HEALING:
             obstacle = (
                 f"the cluster is at feature level {self._level.current}, and resizing needs level"
@@ -79,7 +82,14 @@ class Resize(AsyncMethod):
         # Members that are down go first, so that every step keeps a quorum. This member goes last,
         # because the client may know no other.
         leader_id = backend.raft.leader_id
-        return sorted(named, key=lambda m: (m.id in connected, m.id == own_id, m.id == leader_id))
+        return sorted(
+            named,
+            key=lambda member: (
+                member.id in connected,
+                member.id == own_id,
+                member.id == leader_id,
+            ),
+        )
 
 
 def find_obstacle(

@@ -126,7 +126,11 @@ class Scrubber:
         }
         for stage in Stage:
             while stage >= max(first, Stage.VERSIONS):
-                targets = [t for t in await finders[stage]() if below is None or t.place < below]
+                targets = [
+                    target
+                    for target in await finders[stage]()
+                    if below is None or target.place < below
+                ]
                 if not targets:
                     below = None
                     break
@@ -159,12 +163,12 @@ class Scrubber:
         stats = self.stats
         began_bytes = stats.read_bytes
         began_s = thread_time()
-        found: list[Record] | None = []
-        while found == [] and stats.read_bytes - began_bytes < STEP_BYTES:
-            found = next(check, None)
+        damaged: list[Record] | None = []
+        while damaged == [] and stats.read_bytes - began_bytes < STEP_BYTES:
+            damaged = next(check, None)
         size_mib = (stats.read_bytes - began_bytes) / 2**20
         pause_s = max(size_mib * PAUSE_PER_MIB_S, (thread_time() - began_s) * PAUSE_FACTOR)
-        return _Step(found or [], pause_s, is_last=found is None)
+        return _Step(damaged or [], pause_s, is_last=damaged is None)
 
     async def _find_damage(self, check: Check) -> DamagedStoreError | None:
         """Run the check of a snapshot or a segment. Raises: FatalError if it cannot."""
@@ -238,8 +242,8 @@ class Scrubber:
             return
         files = self._files[: self._files.index(file) + 1]
         store = self._replica.kv_machine.store
-        holds = [self._directory.hold(each.number) for each in files]
-        states = [_state_of(each) for each in files]
+        holds = [self._directory.hold(version_file.number) for version_file in files]
+        states = [_state_of(version_file) for version_file in files]
         totals = totals_of(store)._replace(end_serial=store.engine.queue.end)
         try:
             await to_thread(verify_index, self._directory, states[-1])  # the page cache may have it
@@ -263,7 +267,9 @@ class Scrubber:
 
     async def _list_snapshots(self) -> list[_Target]:
         own = await self._find_snapshots()
-        return [_Target(found.index, partial(self._scrub_snapshot, found)) for found in own]
+        return [
+            _Target(snapshot.index, partial(self._scrub_snapshot, snapshot)) for snapshot in own
+        ]
 
     async def _find_snapshots(self) -> list[SnapshotInfo]:
         try:
@@ -271,7 +277,7 @@ class Scrubber:
         except FatalError as error:
             self._report_failure(error)
             return []
-        return [found for found in listing.snapshots if not found.is_received]
+        return [snapshot for snapshot in listing.snapshots if not snapshot.is_received]
 
     async def _scrub_snapshot(self, found: SnapshotInfo) -> None:
         """Raises: FatalError."""

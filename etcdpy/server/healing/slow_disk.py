@@ -51,9 +51,13 @@ class SlowDiskMonitor:
             if not is_leader and self._level.has(SELF_HEALING):
                 message = _PREFIX + latency_ns.to_bytes(8)
                 self._transport.send_service_message(status.leader_id, message)
-        connected = [i for i in voters if is_leader and self._transport.is_active(i)]
+        connected = [
+            voter_id for voter_id in voters if is_leader and self._transport.is_active(voter_id)
+        ]
         # A transfer holds back all proposals until its target has caught up.
-        followers = [i for i in connected if status.progress[i].match >= self._commit]
+        followers = [
+            voter_id for voter_id in connected if status.progress[voter_id].match >= self._commit
+        ]
         self._commit, transfer_count = status.commit, status.counters.transfers_seen
         term = status.term if is_leader else 0
         view = View(own_id, term, len(voters), followers, transfer_count, now_s)

@@ -62,7 +62,11 @@ class SlowDiskRule:
         if view.led_term != self._term:
             self._term = view.led_term
             self._slow_since_s = None
-        self._samples = {i: s for i, s in self._samples.items() if now_s - s[1] <= SAMPLE_EXPIRY_S}
+        self._samples = {
+            member_id: sample
+            for member_id, sample in self._samples.items()
+            if now_s - sample[1] <= SAMPLE_EXPIRY_S
+        }
         transfer = self._find_faster(view) if view.led_term else None
         if transfer is None:
             self._slow_since_s = None
@@ -79,7 +83,11 @@ class SlowDiskRule:
         """Return the fastest follower, if the much faster ones form a quorum by themselves."""
         latencies = {member_id: sample[0] for member_id, sample in self._samples.items()}
         own_ns = latencies.get(view.own_id, 0)
-        faster = [i for i in view.followers if SLOW_FACTOR * latencies.get(i, own_ns) < own_ns]
+        faster = [
+            member_id
+            for member_id in view.followers
+            if SLOW_FACTOR * latencies.get(member_id, own_ns) < own_ns
+        ]
         if own_ns <= SLOW_NS or len(faster) < majority(view.voter_count):
             return None
         to = min(faster, key=latencies.__getitem__)
