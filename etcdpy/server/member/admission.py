@@ -126,7 +126,7 @@ class Admitter:
 
     def note_history(self, handshake: Handshake) -> None:
         """Note that a peer asks for a snapshot. It sends no report, but is clearly not blank."""
-        if any(one.id == handshake.sender for one in self._founders):
+        if any(founder.id == handshake.sender for founder in self._founders):
             self._reports.setdefault(handshake.sender, Report(handshake.sender, is_blank=False))
 
     async def wait(self) -> None:
@@ -170,7 +170,7 @@ class Admitter:
     async def _claim(self) -> None:
         """Send claims to all known peers, in rounds, until this store is admitted or rejected."""
         limits = self._replica.transport.limits
-        founder_ids = [one.id for one in self._founders]
+        founder_ids = [founder.id for founder in self._founders]
         delay_s = limits.backoff_min_s
         if not self._urls:  # a joining member that has restarted
             listed = self._config.initial_cluster_urls()
@@ -242,11 +242,15 @@ class Admitter:
         except PeerConnectionError as error:
             if error.cause is not Cause.NOT_A_MEMBER:
                 raise
-            found = await joining.find_cluster(transport.dialer.client, url)
-            if found is None or not found.is_etcdpy or found.id != transport.identity.cluster_id:
+            cluster = await joining.find_cluster(transport.dialer.client, url)
+            if (
+                cluster is None
+                or not cluster.is_etcdpy
+                or cluster.id != transport.identity.cluster_id
+            ):
                 raise
-        sender = next((one.id for one in found.members if url in one.peer_urls), 0)
-        return admission.report_of_older_release(self._member_id, sender, found.members)
+        sender = next((member.id for member in cluster.members if url in member.peer_urls), 0)
+        return admission.report_of_older_release(self._member_id, sender, cluster.members)
 
     def _learn(self, urls: tuple[str, ...]) -> bool:
         """Send claims to `urls` too from now on, and return whether any of them is new."""
@@ -289,7 +293,11 @@ class Admitter:
         """Record a dial that has proven no token, and return whether its sender persists."""
         now_s = running_loop().time()
         (low_s, high_s) = PERSISTENCE_S
-        self._foreign_s = {one: at for one, at in self._foreign_s.items() if now_s - at < high_s}
+        self._foreign_s = {
+            member_id: first_s
+            for member_id, first_s in self._foreign_s.items()
+            if now_s - first_s < high_s
+        }
         if len(self._foreign_s) < URLS_MAX:
             self._foreign_s.setdefault(sender, now_s)
         return now_s - self._foreign_s.get(sender, now_s) >= low_s

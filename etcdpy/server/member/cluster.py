@@ -204,7 +204,9 @@ class ClusterManager:
         if reason:
             first = replica.storage.first_index()
             progress = replica.driver.status.progress
-            behind = [member_id for member_id, each in progress.items() if each.match + 1 < first]
+            behind = [
+                member_id for member_id, follower in progress.items() if follower.match + 1 < first
+            ]
             self.give_up_leadership(reason, behind)
 
     def give_up_leadership(self, reason: str, unfit: Collection[int]) -> None:

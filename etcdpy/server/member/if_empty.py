@@ -79,13 +79,20 @@ class BackupGuard:
 
     def review(self, decision: JoinResponse | None, responses: Responses) -> JoinResponse | None:
         """Return a decision of `Joiner.decide`, or a reason to wait in its place."""
-        found = [one for one in responses.values() if isinstance(one, JoinResponse)]
+        received = [
+            response for response in responses.values() if isinstance(response, JoinResponse)
+        ]
         if decision is None:
             is_founding = self._config.initial_cluster_state == "new"
         else:  # once the first founder has decided, the others must follow it
-            is_founding = decision.verdict is Verdict.FOUND and all(one.request for one in found)
+            is_founding = decision.verdict is Verdict.FOUND and all(
+                response.request for response in received
+            )
         # The members that leave the founding to another say what to do too.
-        new_count = sum(one.request is not None and one.request.loss is Loss.NEW for one in found)
+        new_count = sum(
+            response.request is not None and response.request.loss is Loss.NEW
+            for response in received
+        )
         self._must_restore = False
         if is_founding or (decision is not None and 0 < new_count == len(responses)):
             if obstacle := self._find_obstacle(decision):

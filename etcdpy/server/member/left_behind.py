@@ -148,7 +148,11 @@ class LeftBehindMonitor:
         """Note a dial by an unknown member of this cluster that expects another member here."""
         transport = self._replica.transport
         dial, transport.last_misaddressed = transport.last_misaddressed, None
-        if dial and dial.peer_urls and all(one.id != dial.sender for one in self._cluster.members):
+        if (
+            dial
+            and dial.peer_urls
+            and all(member.id != dial.sender for member in self._cluster.members)
+        ):
             now_s = self._loop.time()
             url = dial.peer_urls[0]
             # Keep to one of several, so that the reason does not change with every dial.
@@ -172,19 +176,25 @@ class LeftBehindMonitor:
     def _explain_leader(self, *, is_cut_off: bool) -> Reason | None:
         """Return why this member has no leader, or None while that is not unusual."""
         if is_cut_off:
-            leader = [one for one in self._cluster.members if one.id == self._leader_id]
+            leader = [member for member in self._cluster.members if member.id == self._leader_id]
             reason = reasons.explain_cut_off(reasons.names_of(leader) or f"{self._leader_id:x}")
             return reasons.blame_certificate(reason, self._find_certificate_failure(leader))
         if self._leaderless_s <= NO_QUORUM_AFTER * self._election_s:
             return None
         replica = self._replica
         transport = self._replica.transport
-        voters = [one for one in self._cluster.members if not one.is_learner]
-        absent = [m for m in voters if m.id != replica.member_id and not transport.is_active(m.id)]
+        voters = [member for member in self._cluster.members if not member.is_learner]
+        absent = [
+            voter
+            for voter in voters
+            if voter.id != replica.member_id and not transport.is_active(voter.id)
+        ]
         failures = {
-            one.member_id: one.dial_failure[0] for one in transport.peers if one.dial_failure
+            peer.member_id: peer.dial_failure[0] for peer in transport.peers if peer.dial_failure
         }
-        causes = [failures[m.id] for m in absent if failures.get(m.id) in reasons.REJECTIONS]
+        causes = [
+            failures[voter.id] for voter in absent if failures.get(voter.id) in reasons.REJECTIONS
+        ]
         # If a quorum is possible without those peers, the fault is theirs.
         if causes and len(voters) - len(causes) < majority(len(voters)):
             return reasons.explain_rejection(replica.member_id, causes[0])
@@ -200,7 +210,7 @@ class LeftBehindMonitor:
         """Return how a certificate keeps this member from connecting to one of `absent`, or ""."""
         if absent and self._certificates and (own := self._certificates.describe_peer_expiry()):
             return own
-        failures = {one.member_id: one.dial_failure for one in self._replica.transport.peers}
+        failures = {peer.member_id: peer.dial_failure for peer in self._replica.transport.peers}
         for member in absent:
             if (failure := failures.get(member.id)) and is_certificate_failure(failure[1]):
                 return f"{member.name or f'{member.id:x}'}: {failure[1]}"

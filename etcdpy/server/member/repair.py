@@ -272,7 +272,7 @@ async def _join(
     files = directory.files
     layout = layout_of(config)
     listed = _listed(config)
-    old_stores = [label_of(one) for one in set_aside.read_store_ids(files, layout)]
+    old_stores = [label_of(store_id) for store_id in set_aside.read_store_ids(files, layout)]
     is_unfinished = set_aside.is_unfinished(files, layout)
     unverified_store = None
     if need.loss not in (Loss.NEW, Loss.EMPTY) and not is_unfinished:

@@ -19,9 +19,9 @@ from etcdpy.server.v3.metering import peek_user, policies_of
 def make_limiter(config: Config) -> RateLimiter | None:
     """Return the rate limiter, or None if no client has a limit."""
     overrides = {
-        make_client(each.kind, each.name, api): each.rate
-        for each in config.client_rate_overrides
-        for api in ((V2, V3) if each.kind == USER else ("",))
+        make_client(override.kind, override.name, api): override.rate
+        for override in config.client_rate_overrides
+        for api in ((V2, V3) if override.kind == USER else ("",))
     }
     if not config.client_rate_limit and not any(overrides.values()):
         return None
