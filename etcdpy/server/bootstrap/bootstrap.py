@@ -273,7 +273,7 @@ def create_placed(placement: Placement, data_dir: DataDir, limits: Limits) -> In
     data_dir.plan_creation(is_alone=len(members) == 1)
     if cluster_id:
         start = create(Identity(member_id, cluster_id, True, has_v2_quota), data_dir, limits)
-        return start._replace(remotes=tuple(one for one in members if one.id != member_id))
+        return start._replace(remotes=tuple(member for member in members if member.id != member_id))
     plan = NewCluster(member_id, tuple(sorted(members, key=lambda member: member.id)))
     start = create(Identity(member_id, plan.cluster_id), data_dir, limits)
     write_initial_members(start.storage, plan)

@@ -66,14 +66,14 @@ def warn_if_restored_for_another_user(layout: Layout) -> None:
     for path in filter(None, layout):
         with suppress(OSError):
             for place in (path, os.path.dirname(os.path.abspath(path))):
-                if (found := os.stat(place)).st_uid != 0:
-                    user = user_name(found.st_uid)
+                if (status := os.stat(place)).st_uid != 0:
+                    user = user_name(status.st_uid)
                     log.warning(
                         "the new files belong to root, but %s belongs to %s: if the member runs as"
                         " that user, first run: %s",
                         place,
                         user,
-                        _chown_command(found.st_uid, found.st_gid, layout),
+                        _chown_command(status.st_uid, status.st_gid, layout),
                     )
                     return
 

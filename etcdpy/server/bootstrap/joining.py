@@ -90,29 +90,29 @@ async def fetch_cluster_to_join(
     """
     prefix = "cannot fetch cluster info from peer urls: "
     try:
-        found = _choose(await _fetch_descriptions(urls, tls))
+        cluster = _choose(await _fetch_descriptions(urls, tls))
     except ConfigError as error:
         raise ConfigError(f"{prefix}{error}") from None
-    if not found.is_etcdpy:
+    if not cluster.is_etcdpy:
         raise ConfigError(
-            f"{prefix}{found.url} belongs to a cluster that runs etcd, which etcdpy cannot join"
+            f"{prefix}{cluster.url} belongs to a cluster that runs etcd, which etcdpy cannot join"
         )
-    return found
+    return cluster
 
 
 async def _fetch_descriptions(urls: Sequence[str], tls: ClientTls | None) -> list[RunningCluster]:
     """Ask all URLs at once, until a majority agrees or shortly after the first member list."""
-    found: dict[str, RunningCluster] = {}
+    clusters: dict[str, RunningCluster] = {}
 
     async def fetch(url: str) -> None:
         try:
-            found[url] = await _fetch_cluster(client, url, JOIN_TIMEOUT_S)
+            clusters[url] = await _fetch_cluster(client, url, JOIN_TIMEOUT_S)
         except _InvalidMemberListError as error:
             log.warning("%s", error)
             return
-        if not found[url].members or deadline.expired():
+        if not clusters[url].members or deadline.expired():
             return
-        if _count_agreeing(found[url], found.values()) >= majority(len(urls)):
+        if _count_agreeing(clusters[url], clusters.values()) >= majority(len(urls)):
             deadline.reschedule(running_loop().time())
         elif deadline.when() is None:
             deadline.reschedule(running_loop().time() + BOOTSTRAP_TIMEOUT_S)
@@ -120,12 +120,12 @@ async def _fetch_descriptions(urls: Sequence[str], tls: ClientTls | None) -> lis
     with suppress(TimeoutError):
         async with PeerClient(tls) as client, asyncio.timeout(None) as deadline:
             await asyncio.gather(*map(fetch, urls))
-    return [found[url] for url in urls if url in found]
+    return [clusters[url] for url in urls if url in clusters]
 
 
 def _count_agreeing(cluster: RunningCluster, found: Iterable[RunningCluster]) -> int:
     ids = [member.id for member in cluster.members]
-    return sum([member.id for member in one.members] == ids for one in found)
+    return sum([member.id for member in other.members] == ids for other in found)
 
 
 def _choose(found: Sequence[RunningCluster]) -> RunningCluster:
@@ -137,7 +137,7 @@ def _choose(found: Sequence[RunningCluster]) -> RunningCluster:
     def rank(cluster: RunningCluster) -> tuple[int, int]:
         return _count_agreeing(cluster, found), sum(bool(member.name) for member in cluster.members)
 
-    if listing := [one for one in found if one.members]:
+    if listing := [cluster for cluster in found if cluster.members]:
         return max(listing, key=rank)
     raise ConfigError(_NO_MEMBERS if found else _NO_RESPONSE)
 
@@ -155,13 +155,13 @@ async def describe_cluster(
     async with PeerClient(tls) as client:
         for url in urls:
             try:
-                found = await _fetch_cluster(client, url, JOIN_TIMEOUT_S)
+                cluster = await _fetch_cluster(client, url, JOIN_TIMEOUT_S)
             except _InvalidMemberListError as error:
                 level = thinner.level_for(f"failed requests to {url}", monotonic(), logging.WARNING)
                 log.log(level, "%s", error)
                 continue
-            if found.members:
-                return found
+            if cluster.members:
+                return cluster
             reason = _NO_MEMBERS
     raise ConfigError(reason)
 
@@ -179,8 +179,8 @@ async def is_bootstrapped(
 ) -> bool:
     """Return whether a cluster at one of these peer URLs has seen this member start before."""
     async with PeerClient(tls) as client:
-        found = await asyncio.gather(*(find_cluster(client, url) for url in urls))
-    members = [member for cluster in found if cluster for member in cluster.members]
+        clusters = await asyncio.gather(*(find_cluster(client, url) for url in urls))
+    members = [member for cluster in clusters if cluster for member in cluster.members]
     return any(member.id == member_id and member.client_urls for member in members)
 
 
@@ -237,15 +237,15 @@ def _is_compatible(member: Member, version: str | None) -> bool | None:
     """Return whether this release supports a cluster version, or None if the version is unknown."""
     if version is None:
         return None
-    found, lowest, highest = map(parse_release, (version, MIN_CLUSTER_VERSION, CLUSTER_VERSION))
+    release, lowest, highest = map(parse_release, (version, MIN_CLUSTER_VERSION, CLUSTER_VERSION))
     assert lowest is not None
     assert highest is not None
-    if found is None:
+    if release is None:
         log.error("cannot understand the cluster version of member %x (%s)", member.id, version)
         return None
-    if lowest <= found <= highest:
+    if lowest <= release <= highest:
         return True
-    is_low = found < lowest
+    is_low = release < lowest
     log.warning(
         "the running cluster version(%s) is %s cluster version(%s) supported",
         version,

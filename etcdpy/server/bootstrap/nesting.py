@@ -65,7 +65,9 @@ def warn_if_nested(path: str) -> None:
 def _find_outer(path: str) -> str:
     """Return the nearest data directory above `path`, or "" if there is none."""
     outer = (str(parent) for parent in Path(path).parents)
-    return next((one for one in outer if has_store(one) and not _is_shared(one)), "")
+    return next(
+        (directory for directory in outer if has_store(directory) and not _is_shared(directory)), ""
+    )
 
 
 def _reject_etcd_volume(path: str) -> None:

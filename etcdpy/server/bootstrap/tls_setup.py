@@ -130,9 +130,9 @@ def build_proxy_tls(config: Config) -> ProxyTls:
         clients = _with_self_signed_cert(config, directory, clients, "client")
     _warn_of_unenforced(urls, _files_for_clients(config), clients, "client")
     _check_certificate_for(urls, clients)
-    for settings, made in ((dialing, to_clients), (peers, to_peers)):
+    for settings, client_tls in ((dialing, to_clients), (peers, to_peers)):
         if not settings.is_empty:
-            made.check()
+            client_tls.check()
     listening = ServerTls(clients, has_http2=True) if is_needed else None
     return ProxyTls(listening, to_clients, to_peers)
 
@@ -223,14 +223,14 @@ def _with_self_signed_cert(
     urls = config.listen_peer_urls if side == "peer" else config.client_urls
     years = config.self_signed_cert_validity
     addresses = [parse_listen_url(url).host for url in urls]
-    made = make_self_signed(directory, addresses, years)
+    self_signed = make_self_signed(directory, addresses, years)
     # As in etcd, all verification settings are ignored with a self-signed certificate.
     return TlsSettings(
         cipher_suites=settings.cipher_suites,
         min_version=settings.min_version,
         max_version=settings.max_version,
-        cert_file=str(made.cert),
-        key_file=str(made.key),
+        cert_file=str(self_signed.cert),
+        key_file=str(self_signed.key),
         is_self_signed=True,
     )
 

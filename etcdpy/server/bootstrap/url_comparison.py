@@ -78,8 +78,8 @@ async def _look_up_until(deadline_s: float, text: str, host: str, where: str) ->
     while True:
         try:
             async with asyncio.timeout_at(deadline_s):
-                found = await loop.getaddrinfo(host, None, type=socket.SOCK_STREAM)
-            return str(found[0][4][0])
+                address_infos = await loop.getaddrinfo(host, None, type=socket.SOCK_STREAM)
+            return str(address_infos[0][4][0])
         except TimeoutError:
             reason = f"lookup {host}: i/o timeout"
         except (OSError, UnicodeError) as error:

@@ -50,12 +50,16 @@ class Effect(NamedTuple):
 def writes_of(store: Store, commands: Sequence[Command]) -> list[Write]:
     """Return the commands that may have changed keys. `store` is the state after the last one."""
     requests = [command.request for command in commands]
-    toggled = {(each.kind, each.member) for each in requests if isinstance(each, AlarmRequest)}
+    toggled = {
+        (request.kind, request.member) for request in requests if isinstance(request, AlarmRequest)
+    }
     surely_on = Alarms()
     maybe_on = Alarms()
     surely_on.active, maybe_on.active = store.alarms.active - toggled, store.alarms.active | toggled
     leases: dict[int, bool | None] = {lease.id: True for lease in store.leases}
-    leases |= {each.id: None for each in requests if isinstance(each, LeaseGrant | LeaseRevoke)}
+    leases |= {
+        request.id: None for request in requests if isinstance(request, LeaseGrant | LeaseRevoke)
+    }
     users_known_from = _users_known_from(store, requests)
     writes = []
     for position, command in enumerate(commands):
@@ -76,7 +80,9 @@ def writes_of(store: Store, commands: Sequence[Command]) -> list[Write]:
             leases[request.id] = False if is_permitted else None
         if isinstance(request, PutRequest | DeleteRangeRequest | TxnRequest | LeaseRevoke):
             operations = list(_all_operations(request))
-            named = {each.lease for each in operations if isinstance(each, PutRequest)} - {0}
+            named = {
+                operation.lease for operation in operations if isinstance(operation, PutRequest)
+            } - {0}
             known = {id_: leases.get(id_, False) for id_ in named}
             writes.append(Write(request, operations, is_permitted, known))
     return writes
@@ -135,8 +141,9 @@ def _is_allowed(store: Store, command: Command) -> bool | None:
     except V3Error:
         return False
     names_lease = any(
-        isinstance(each, LeaseRevoke) or (isinstance(each, PutRequest) and each.lease)
-        for each in _all_operations(command.request)
+        isinstance(operation, LeaseRevoke)
+        or (isinstance(operation, PutRequest) and operation.lease)
+        for operation in _all_operations(command.request)
     )
     try:
         if names_lease:
@@ -203,7 +210,9 @@ def _deleted_by(
     """
     if isinstance(operation, LeaseRevoke):
         everything = store.live.page(b"", None, _ALL_KEYS)
-        return [key_of(each) for each in everything if lease_of(each) == operation.id]
+        return [
+            key_of(encoded_kv) for encoded_kv in everything if lease_of(encoded_kv) == operation.id
+        ]
     assert isinstance(operation, DeleteRangeRequest)
     interval = operation.interval
     if interval.is_empty:

@@ -34,7 +34,9 @@ def find_lost_change(
     rest = timeline.changes.get(timeline.gap, [])
     holding = []
     for encoded_kv in {
-        each for each in _hypotheses(timeline, writes, rest) if len(each) >= size_min
+        hypothesis
+        for hypothesis in _hypotheses(timeline, writes, rest)
+        if len(hypothesis) >= size_min
     }:
         timeline.move_to(timeline.gap - 1)
         timeline.changes[timeline.gap] = [encoded_kv, *rest]
@@ -80,7 +82,10 @@ def _explains_revisions(timeline: Timeline, writes: Sequence[Write]) -> bool:
     """Return whether the writes could have produced the timeline's revisions, working backwards."""
     gap = timeline.gap
     goal = min(timeline.changes) - 1
-    parsed = {number: list(map(decode_kv, each)) for number, each in timeline.changes.items()}
+    parsed = {
+        number: list(map(decode_kv, encoded_kvs))
+        for number, encoded_kvs in timeline.changes.items()
+    }
     revisions = {timeline.newest}  # the possible revisions after the current write
     has_reached_goal = False
     for write in reversed(writes):
@@ -123,7 +128,9 @@ def _can_change_nothing(timeline: Timeline, write: Write, revision: int) -> bool
 
 def _has_operations_for(write: Write, changes: Sequence[KeyValue]) -> bool:
     """Return whether a write has an operation for each change. This quick test needs no keys."""
-    return all(any(_can_make(each, change) for each in write.operations) for change in changes)
+    return all(
+        any(_can_make(operation, change) for operation in write.operations) for change in changes
+    )
 
 
 def _can_make(operation: V3Request, change: KeyValue) -> bool:

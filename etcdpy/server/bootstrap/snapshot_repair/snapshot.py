@@ -50,18 +50,20 @@ def repair_snapshot(data_dir: DataDir, restorers: Restorers) -> Repair:
     """Repair the newest snapshot that can be repaired. Raises: FatalError if the disk fails."""
     files = data_dir.files
     snapshots = Snapshots(files, data_dir.snapshots_path, data_dir.store_id)
-    candidates = [found for found in snapshots.listing().snapshots if _is_legacy(snapshots, found)]
+    candidates = [
+        snapshot for snapshot in snapshots.listing().snapshots if _is_legacy(snapshots, snapshot)
+    ]
     if not candidates:
         return Repair(is_done=False)
     segments = scan(files, data_dir.wal_path, data_dir.store_id).segments
     kept_log = replay(files, segments, 0, 0)
     lost = ""
-    for found in candidates:
-        if not kept_log.joins(found.index, found.term):
+    for candidate in candidates:
+        if not kept_log.joins(candidate.index, candidate.term):
             continue
         with (
             suppress(CorruptSnapshotError),
-            SnapshotReader(files, found.path, snapshots.store_id) as reader,
+            SnapshotReader(files, candidate.path, snapshots.store_id) as reader,
         ):
             position = _find_dropped_row(reader)
             if position is None:
@@ -72,7 +74,7 @@ def repair_snapshot(data_dir: DataDir, restorers: Restorers) -> Repair:
                 continue
             encoded_kv = _find_in_snapshots(snapshots, candidates, timeline)
             if encoded_kv is None:
-                commands = _v3_commands(read_entries(files, kept_log, found.index))
+                commands = _v3_commands(read_entries(files, kept_log, candidate.index))
                 encoded_kv = find_lost_change(timeline, commands, _VERSION_BYTES_MIN)
             if encoded_kv is not None and _rewrite(
                 snapshots, reader, position, encoded_kv, restorers
@@ -80,7 +82,7 @@ def repair_snapshot(data_dir: DataDir, restorers: Restorers) -> Repair:
                 log.warning(
                     "repaired snapshot %s: recovered revision %d, which an earlier release had"
                     " left out",
-                    found.path,
+                    candidate.path,
                     timeline.gap,
                 )
                 return Repair(is_done=True)
@@ -151,10 +153,10 @@ def _find_in_snapshots(
 ) -> bytes | None:
     """Return the missing version at the gap's revision, if another snapshot has it."""
     rest = set(timeline.changes.get(timeline.gap, ()))
-    for found in candidates:
+    for candidate in candidates:
         with (
             suppress(CorruptSnapshotError, FatalError),
-            SnapshotReader(snapshots.files, found.path, snapshots.store_id) as reader,
+            SnapshotReader(snapshots.files, candidate.path, snapshots.store_id) as reader,
         ):
             for _, row in _v3_rows(reader):
                 for encoded_kv in row[1] if row[0] in (kinds.VERSIONS, kinds.CHANGES) else ():
