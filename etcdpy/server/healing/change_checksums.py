@@ -59,7 +59,9 @@ class ChangeChecksums:
         return [*self._windows, self._sample(applied)]
 
     def _begin_window(self) -> None:
-        self._is_whole, self._log, self._tree_index = True, 0, self._tree.index
+        self._is_whole = True
+        self._log = 0
+        self._tree_index = self._tree.index
         self._kv_machine.store.checksum = 0
 
     def _sample(self, index: int) -> Sample:

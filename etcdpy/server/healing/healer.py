@@ -239,7 +239,8 @@ class Healer:
             ):
                 self._changing = spawn(self._commit(outcome), "automatic membership change")
                 await asyncio.wait([self._changing], timeout=COMMIT_WAIT_S)
-                outcome, problem = decide(), self._problem or problem
+                outcome = decide()
+                problem = self._problem or problem
         if isinstance(outcome, Decision):
             return wait(f"{problem}; {join_rules.STALL_REMEDY}")
         return outcome

@@ -96,7 +96,8 @@ class Mover:
 
     async def _move(self, own: Member, journal: Journal) -> bool:
         """Try to register the flag's URLs, and return whether that has succeeded."""
-        old, new = ",".join(own.peer_urls), ",".join(self._flag)
+        old = ",".join(own.peer_urls)
+        new = ",".join(self._flag)
         if not self._may_move:
             remedy = f"run 'etcdctl member update {own.id:x} --peer-urls {new}'"
             if self._logged != remedy:  # keep running, to record the operator's update

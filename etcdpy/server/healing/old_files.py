@@ -49,7 +49,8 @@ class OldFiles:
         """Raises: FatalError on a disk error."""
         self.advice = ""
         self._replica = replica
-        files, layout = self._files, self._layout = replica.data_dir.files, replica.data_dir.layout
+        files = self._files = replica.data_dir.files
+        layout = self._layout = replica.data_dir.layout
         self._task: asyncio.Task[None] | None = None
         self._checked_s = float("-inf")
         admission = replica.transport.bindings.records.admission
@@ -65,9 +66,11 @@ class OldFiles:
         if self._task is not None and not self._task.done():
             return
         if self.advice and now_s - self._checked_s >= RECHECK_S:
-            self._checked_s, self._task = now_s, spawn(self._recheck(), "listing old data")
+            self._checked_s = now_s
+            self._task = spawn(self._recheck(), "listing old data")
         elif self._is_pending and may_delete:
-            self._is_pending, self._task = False, spawn(self._delete(), "deleting old data")
+            self._is_pending = False
+            self._task = spawn(self._delete(), "deleting old data")
 
     async def stop(self) -> None:
         """Wait for the work on the files, which must not outlast the directory's lock."""
@@ -75,7 +78,8 @@ class OldFiles:
             await self._task
 
     def _keep(self, reason: str) -> None:
-        self._is_pending, self.advice = False, _KEPT.format(set_aside.root_of(self._layout))
+        self._is_pending = False
+        self.advice = _KEPT.format(set_aside.root_of(self._layout))
         log.warning("%s (%s)", self.advice, reason)
 
     async def _recheck(self) -> None:
@@ -123,7 +127,9 @@ class OldFiles:
         """Return why the applied log may lack an entry of `old`, or ""."""
         if old.end is None:
             return "no log is readable"
-        (term, index), status, storage = old.end, self._replica.status, self._replica.storage
+        term, index = old.end
+        status = self._replica.status
+        storage = self._replica.storage
         if not index:
             return ""
         starts = status.applied_terms()

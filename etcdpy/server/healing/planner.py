@@ -119,7 +119,8 @@ class Planner:
             return
         conf = [(member.id, member.is_learner) for member in view.members]
         if conf != self._conf:
-            self._conf, self._changed_index = conf, view.commit
+            self._conf = conf
+            self._changed_index = view.commit
         commits = self._commits
         now_s = view.now_s
         commits.append((now_s, view.commit))

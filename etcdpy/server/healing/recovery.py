@@ -104,7 +104,8 @@ class Surveyor:
         plan = recovery_rules.decide(survey)
         if isinstance(plan, Plan) and self._is_recovering and offer == (request.token, plan):
             return Order(request, plan, survey.own)
-        self._is_recovering, lines = False, recovery_rules.describe(survey)
+        lines = recovery_rules.describe(survey)
+        self._is_recovering = False
         if isinstance(plan, str):
             return Reply(lines, plan)
         if request.step is Step.CONFIRM:

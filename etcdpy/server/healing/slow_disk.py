@@ -58,7 +58,8 @@ class SlowDiskMonitor:
         followers = [
             voter_id for voter_id in connected if status.progress[voter_id].match >= self._commit
         ]
-        self._commit, transfer_count = status.commit, status.counters.transfers_seen
+        self._commit = status.commit
+        transfer_count = status.counters.transfers_seen
         term = status.term if is_leader else 0
         view = View(own_id, term, len(voters), followers, transfer_count, now_s)
         if transfer := self._rule.decide(view):

@@ -138,7 +138,8 @@ class StateFetcher:
                     # Giving up would make no room: a replacement keeps the old files too.
                     cause = f"the disk of {self._data_dir.path} has no room for a peer's snapshot"
                     self.waiting.report(f"{cause} ({error}); {_FULL_REMEDY}")
-                    delay_s, began_s = RETRY_FULL_S, loop.time() + RETRY_FULL_S
+                    delay_s = RETRY_FULL_S
+                    began_s = loop.time() + RETRY_FULL_S
                 else:
                     reasons = "; ".join(f"{url}: {error}" for url, error in errors.items())
                     reasons = reasons or "no peer has connected"
