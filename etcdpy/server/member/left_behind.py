@@ -84,7 +84,8 @@ class LeftBehindMonitor:
         self._loop = running_loop()
         self._asking: asyncio.Task[None] | None = None
         self._asked_s = self._found_s = float("-inf")
-        self._stranger_url, self._stranger_s = "", float("-inf")  # see `_note_stranger`
+        self._stranger_url = ""  # see `_note_stranger`
+        self._stranger_s = float("-inf")
         self._leaderless_s = self._stalled_s = self._behind_s = 0.0  # durations, counted by `tick`
         self._leader_id = self._term = 0  # of a peer, at `_found_s`
         self._peers_applied = self._own_applied = self._own_written = 0
@@ -104,7 +105,8 @@ class LeftBehindMonitor:
             self._found_s = float("-inf")
             self._peers_applied = 0
         elif self._asking is None and now_s - self._asked_s >= self._election_s:
-            self._asked_s, self._asking = now_s, spawn(self._ask(), "asking the peers for a leader")
+            self._asked_s = now_s
+            self._asking = spawn(self._ask(), "asking the peers for a leader")
         has_evidence = now_s - self._found_s < EVIDENCE_LASTS * self._election_s
         is_cut_off = has_evidence and is_leaderless
         # A stalled member forwards renewals, but only to a leader that has announced itself to it.
@@ -170,7 +172,8 @@ class LeftBehindMonitor:
                 state = sample.state
                 self._peers_applied = max(self._peers_applied, state.applied)
                 if state.leader_id != self._replica.member_id:
-                    self._leader_id, self._term = state.leader_id, state.term
+                    self._leader_id = state.leader_id
+                    self._term = state.term
                     self._found_s = self._loop.time()
 
     def _explain_leader(self, *, is_cut_off: bool) -> Reason | None:

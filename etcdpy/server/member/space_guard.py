@@ -108,7 +108,8 @@ class SpaceGuard:
         data_dir = self._data_dir
         tree = self._replica.tree
         if tree.index != self._history_index:
-            self._history_index, self._history_bytes = tree.index, _size_of_values(tree.history)
+            self._history_bytes = _size_of_values(tree.history)
+            self._history_index = tree.index
         if self._is_measuring:
             self.disk.job.start()
         elif data_dir.format_version >= V3_ENGINE:
@@ -205,7 +206,8 @@ class SpaceGuard:
     def _notify_peers(self) -> None:
         notice = PAUSED_NOTICE if self._is_log_paused else FULL_NOTICE
         if self.disk.room >= Room.FULL and notice != self._last_notice:
-            self._last_notice, transport = notice, self._replica.transport
+            self._last_notice = notice
+            transport = self._replica.transport
             for peer in transport.peers:
                 transport.send_service_message(peer.member_id, notice)
 
