@@ -55,7 +55,8 @@ def writes_of(store: Store, commands: Sequence[Command]) -> list[Write]:
     }
     surely_on = Alarms()
     maybe_on = Alarms()
-    surely_on.active, maybe_on.active = store.alarms.active - toggled, store.alarms.active | toggled
+    surely_on.active = store.alarms.active - toggled
+    maybe_on.active = store.alarms.active | toggled
     leases: dict[int, bool | None] = {lease.id: True for lease in store.leases}
     leases |= {
         request.id: None for request in requests if isinstance(request, LeaseGrant | LeaseRevoke)
