@@ -104,10 +104,10 @@ def _parse(command: Command, words: list[str], load: LoadConfig) -> Invocation:
         raise UsageError(f"{command.name} takes no argument, but got {' '.join(arguments)}")
     if len(arguments) != count or not all(arguments):
         needed = "one argument" if count == 1 else f"{count} arguments"
-        found = f", but got {len(arguments)}: {' '.join(arguments)}" if len(arguments) > 1 else ""
+        detail = f", but got {len(arguments)}: {' '.join(arguments)}" if len(arguments) > 1 else ""
         if len(arguments) == count:
-            found = ", but an empty one was given"
-        raise UsageError(f"{command.name} needs {needed}, {command.argument_name}{found}")
+            detail = ", but an empty one was given"
+        raise UsageError(f"{command.name} needs {needed}, {command.argument_name}{detail}")
     values = {flag.name: options.value(flag.name) for flag in command.flags}
     return Invocation("".join(arguments[:1]), values, lambda: load(line), arguments[1:])
 

@@ -223,12 +223,12 @@ def _addresses(
         yield socket.AF_UNIX, server.socket_path, server.socket_path
         return
     try:
-        found = start_lookup(server.host).wait(_timeout_s(deadline_s, step_s))
+        ips = start_lookup(server.host).wait(_timeout_s(deadline_s, step_s))
     except OSError as error:
         is_timeout = isinstance(error, LookupTimeoutError | TimeoutError)
         text = f"dial tcp: lookup {server.host}: {'i/o timeout' if is_timeout else 'no such host'}"
         raise HttpError(text, error, is_timeout=is_timeout, is_network_error=True) from None
-    for family, address in (address_of(ip, server.port) for ip in found):
+    for family, address in (address_of(ip, server.port) for ip in ips):
         host = f"[{address[0]}]" if family == socket.AF_INET6 else address[0]
         yield family, address, f"{host}:{server.port}"
 
@@ -267,7 +267,7 @@ class _Connection:
     def until(self, mark: bytes) -> bytes:
         """Read up to `mark` and return the bytes before it."""
         at = 0
-        while (found := self._data.find(mark, at)) < 0:
+        while (mark_offset := self._data.find(mark, at)) < 0:
             at = max(0, len(self._data) - len(mark))
             if at > _HEAD_BYTES_MAX:
                 raise HttpError("net/http: server response headers exceeded 1048576 bytes; aborted")
@@ -276,8 +276,8 @@ class _Connection:
             if self._data:
                 raise HttpError("unexpected EOF")
             raise HttpError("EOF", ConnectionResetError(_NO_RESPONSE))
-        before = bytes(self._data[:found])
-        del self._data[: found + len(mark)]
+        before = bytes(self._data[:mark_offset])
+        del self._data[: mark_offset + len(mark)]
         return before
 
     def exactly(self, count: int) -> Iterator[bytes]:
@@ -285,10 +285,10 @@ class _Connection:
         while count > 0:
             if not self._data and not self._read_more():
                 raise HttpError("unexpected EOF")
-            taken = bytes(self._data[:count])
+            piece = bytes(self._data[:count])
             del self._data[:count]
-            count -= len(taken)
-            yield taken
+            count -= len(piece)
+            yield piece
 
     def rest(self) -> Iterator[bytes]:
         """Yield pieces until the connection closes."""

@@ -29,7 +29,10 @@ _SHOWN_FLAG = re.compile(r"^ +--(\S+) (\w*)", re.MULTILINE)
 
 def flags_of(shown: str, settings: type[Any]) -> dict[str, Flag]:
     """Return the flags in the help text `shown`, by name. `settings` has a field for each."""
-    named = {one.name.removesuffix("_s").replace("_", "-"): one.name for one in fields(settings)}
+    named = {
+        setting.name.removesuffix("_s").replace("_", "-"): setting.name
+        for setting in fields(settings)
+    }
     return {
         name: Flag(name, _DEFAULTS.get(kind), "", parser=_PARSERS[kind], field=named[name])
         for name, kind in _SHOWN_FLAG.findall(shown)
