@@ -66,7 +66,7 @@ def list_database_changes(database: Database) -> Iterator[Change]:
 def compare(expected: Iterable[Change], store: Store) -> int:
     """Check that `store` has the `expected` versions, and count them. Raises: DifferenceError."""
     stored = list_changes(store)
-    found = next(stored, None)
+    stored_change = next(stored, None)
     dropped: dict[int, int] = {}  # by the key's hash: the revision of a put that must be replaced
     version_count = live_count = 0
     for change in expected:
@@ -76,18 +76,20 @@ def compare(expected: Iterable[Change], store: Store) -> int:
         newest_revision = 0 if newest is None else mod_revision(newest)
         if 0 < newest_revision < change.revision:
             raise _difference(change, "is not the key's current state")
-        if found is not None and found[:2] <= change[:2]:
-            if found[:3] != change[:3] or not _is_among(found.digest, change.digest):
-                raise _difference(found, "differs from the source")
+        if stored_change is not None and stored_change[:2] <= change[:2]:
+            if stored_change[:3] != change[:3] or not _is_among(
+                stored_change.digest, change.digest
+            ):
+                raise _difference(stored_change, "differs from the source")
             version_count += 1
             live_count += newest_revision == change.revision
-            found = next(stored, None)
+            stored_change = next(stored, None)
         elif change.revision > store.compacted:
             raise _difference(change, "is missing")
         elif change.digest:
             dropped[hash(change.key)] = change.revision
-    if found is not None:
-        raise _difference(found, "is not in the source")
+    if stored_change is not None:
+        raise _difference(stored_change, "is not in the source")
     if dropped:
         raise DifferenceError(f"the key of revision {min(dropped.values())} is missing")
     if live_count < len(store.live):

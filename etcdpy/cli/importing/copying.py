@@ -74,7 +74,8 @@ def _summarize(store: Store, tree: Tree) -> dict[str, object]:
         "revisions": (store.revision, store.compacted),
         "keys": len(store.live),
         "leases": {
-            one.id: (one.ttl_s, one.remaining_s, len(one.keys or ())) for one in store.leases
+            lease.id: (lease.ttl_s, lease.remaining_s, len(lease.keys or ()))
+            for lease in store.leases
         },
         "users": store.users.records(),
         "alarms": store.alarms.rows(V3_ENGINE),

@@ -53,8 +53,8 @@ class Database(BoltFile):
         if self.term > _TERM_MAX:
             raise ValueError(f"its term, {self.term}, is damaged")
         texts = dict(self.items(b"cluster")).get(b"clusterVersion"), meta.get(b"storageVersion")
-        found = (_VERSION.match(text or b"") for text in texts)
-        versions = [(int(match[1]), int(match[2])) for match in found if match]
+        matches = (_VERSION.match(text or b"") for text in texts)
+        versions = [(int(match[1]), int(match[2])) for match in matches if match]
         self.version = versions[0] if versions else None
         if versions and max(versions) > V3_7:
             major, minor = max(versions)

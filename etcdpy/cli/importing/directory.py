@@ -134,12 +134,17 @@ class EtcdDirectory:
             path = snap_path(self._snap_path, snapshot)
             try:
                 with reading(path):
-                    found = etcd_v2.load_v2_store(read_snap(path, snapshot)), snapshot.index
+                    tree_and_index = (
+                        etcd_v2.load_v2_store(read_snap(path, snapshot)),
+                        snapshot.index,
+                    )
             except (SourceError, TypeError) as error:
                 problems.append(str(error))
             else:
-                self.warnings += [f"{one}; using {path.name} and the log" for one in problems[:1]]
-                return found
+                self.warnings += [
+                    f"{reason}; using {path.name} and the log" for reason in problems[:1]
+                ]
+                return tree_and_index
         if not log.is_whole:  # the rest of the log may continue an older snapshot
             self.log = EtcdLog(log.directory)
             return self._load_v2_snapshot()
@@ -149,12 +154,14 @@ class EtcdDirectory:
                 f"{problem}; the v2 store cannot be rebuilt, because the log in {log.directory}"
                 f" begins with entry {log.first_index}"
             )
-        self.warnings += [f"{one}; using the whole log" for one in problems[:1]]
+        self.warnings += [f"{reason}; using the whole log" for reason in problems[:1]]
         return etcd_v2.new_v2_store(), 0
 
 
 def _read_log(path: Path, after: int, *, is_default: bool) -> EtcdLog:
-    if is_default and not any(SEGMENT_NAME.fullmatch(one.name) for one in path.glob("*.wal")):
+    if is_default and not any(
+        SEGMENT_NAME.fullmatch(segment.name) for segment in path.glob("*.wal")
+    ):
         raise SourceError(
             f"{path} has no write-ahead log: if etcd ran with --wal-dir, pass that directory as"
             " --source-wal-dir"

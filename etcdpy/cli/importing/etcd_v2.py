@@ -174,7 +174,9 @@ def _update_member(tree: Tree, member: Member) -> None:
 
 
 def _find_member(tree: Tree, member_id: int) -> Member | None:
-    return next((one for one in stored_membership.list_members(tree) if one.id == member_id), None)
+    return next(
+        (member for member in stored_membership.list_members(tree) if member.id == member_id), None
+    )
 
 
 def _count_learners(tree: Tree) -> int:

@@ -78,20 +78,20 @@ class _Scanner:
                 is_first = False
                 continue
             has_separator = is_first or data.startswith(b",", self.offset)
-            found = _NODE.match(data, self.offset + (not is_first)) if has_separator else None
-            if found is None or not found["name"]:
+            match = _NODE.match(data, self.offset + (not is_first)) if has_separator else None
+            if match is None or not match["name"]:
                 raise ValueError("expected a key or the end of a directory")
             yield _SavedNode(
                 self.offset,
                 depth,
-                _unquote(found["path"]),
-                _unquote(found["name"]),
-                _unquote(found["value"]) if found["file"] else None,
-                int(found["modified"]),
-                int(found["created"]),
-                parse_time(found["expiration"].decode()),
+                _unquote(match["path"]),
+                _unquote(match["name"]),
+                _unquote(match["value"]) if match["file"] else None,
+                int(match["modified"]),
+                int(match["created"]),
+                parse_time(match["expiration"].decode()),
             )
-            self.offset, is_first = found.end(), not found["file"]
+            self.offset, is_first = match.end(), not match["file"]
             depth += is_first
 
     def rest(self) -> Any:
@@ -205,11 +205,11 @@ def parse_time(text: str) -> int | None:
     """Return an RFC 3339 time in Unix nanoseconds, or None for Go's zero time."""
     if text == _PERMANENT:
         return None
-    found = _TIME.fullmatch(text)
-    if found is None:
+    match = _TIME.fullmatch(text)
+    if match is None:
         raise ValueError(f"invalid time {go_value(text):.50}")
-    seconds = int(datetime.fromisoformat(found[1] + found[3]).timestamp())
-    time_ns = seconds * NS_PER_S + int((found[2] or "").ljust(9, "0"))
+    seconds = int(datetime.fromisoformat(match[1] + match[3]).timestamp())
+    time_ns = seconds * NS_PER_S + int((match[2] or "").ljust(9, "0"))
     if not -(2**63) <= time_ns < 2**63:
         raise ValueError(f"the time {text} is out of range")
     return time_ns

@@ -38,8 +38,12 @@ def adapt(store: Store, command: Command, version: Version, *, is_own: bool) -> 
     if isinstance(request, TxnRequest) and version < V3_7 and not is_own:
         # Other members drop the reads, so a read of a compacted revision does not fail the writes.
         # Their permission check sees the transaction without the reads too.
-        request.success = [one for one in request.success if not isinstance(one, RangeRequest)]
-        request.failure = [one for one in request.failure if not isinstance(one, RangeRequest)]
+        request.success = [
+            operation for operation in request.success if not isinstance(operation, RangeRequest)
+        ]
+        request.failure = [
+            operation for operation in request.failure if not isinstance(operation, RangeRequest)
+        ]
         return Command(command.kind, request, None, command.user, command.auth_revision)
     if isinstance(request, LeaseRevoke) and version >= V3_6 and _is_root(store, command.user):
         return Command(command.kind, request, None, command.user)  # any auth revision will do
@@ -51,7 +55,7 @@ def is_result_unknown(store: Store, command: Command, error: V3Error, version: V
     request = command.request
     if error.kind == errors.NO_SPACE:  # nested puts count only from 3.5.33, 3.6.14 and 3.7.1 on
         return isinstance(request, TxnRequest) and not any(
-            isinstance(one, PutRequest) for one in (*request.success, *request.failure)
+            isinstance(operation, PutRequest) for operation in (*request.success, *request.failure)
         )
     if error.kind == errors.INVALID_AUTH_MANAGEMENT:  # early releases grant any range
         return version < V3_6 and _grants_from_empty_key(request)

@@ -129,8 +129,8 @@ def translate(request: RaftRequest) -> list[Command]:
     # For permissions on keys, etcd treats a request without an auth revision as anonymous.
     user = request.user if request.auth_revision else b""
     return [
-        Command(kind, found, message, user, request.auth_revision)
-        for kind, found, message in _store_requests(request.kind, request.message)
+        Command(kind, store_request, message, user, request.auth_revision)
+        for kind, store_request, message in _store_requests(request.kind, request.message)
     ]
 
 
@@ -152,7 +152,10 @@ def _store_requests(kind: int, message: bytes) -> list[tuple[int, V3Request, byt
     if kind == _LEASE_REVOKE:
         return [(commands.LEASE_REVOKE, LeaseRevoke(_number_in(read_fields(message), 1)), None)]
     if kind == _LEASE_CHECKPOINT:
-        return [(commands.LEASE_CHECKPOINT, one, None) for one in _read_checkpoints(message)]
+        return [
+            (commands.LEASE_CHECKPOINT, checkpoint, None)
+            for checkpoint in _read_checkpoints(message)
+        ]
     if kind == _ALARM:
         fields = read_fields(message)
         action = _number_in(fields, 1)
@@ -177,22 +180,24 @@ def _read_checkpoints(message: bytes) -> list[LeaseCheckpoint]:
 def _user_request(action: Action, request: RaftRequest) -> UserRequest:
     fields = read_fields(request.message)
     name = _bytes_in(fields, 1)
-    found = UserRequest(action, role=name) if action in _ROLE_ACTIONS else UserRequest(action, name)
+    change = (
+        UserRequest(action, role=name) if action in _ROLE_ACTIONS else UserRequest(action, name)
+    )
     if action == Action.ADD_USER:
-        found.has_no_password = bool(_number_in(read_fields(_bytes_in(fields, 3)), 1))
-        if not found.has_no_password:
-            found.secret = _password_hash(_bytes_in(fields, 2), _bytes_in(fields, 4), request.id)
+        change.has_no_password = bool(_number_in(read_fields(_bytes_in(fields, 3)), 1))
+        if not change.has_no_password:
+            change.secret = _password_hash(_bytes_in(fields, 2), _bytes_in(fields, 4), request.id)
     elif action == Action.SET_PASSWORD:
-        found.secret = _password_hash(_bytes_in(fields, 2), _bytes_in(fields, 3), request.id)
+        change.secret = _password_hash(_bytes_in(fields, 2), _bytes_in(fields, 3), request.id)
     elif action in (Action.GRANT_ROLE, Action.REVOKE_ROLE):
-        found.role = _bytes_in(fields, 2)
+        change.role = _bytes_in(fields, 2)
     elif action == Action.GRANT:
         permission = read_fields(_bytes_in(fields, 2))
-        found.has_grant, found.grant = 2 in fields, _number_in(permission, 1)
-        found.key, found.range_end = _bytes_in(permission, 2), _bytes_in(permission, 3)
+        change.has_grant, change.grant = 2 in fields, _number_in(permission, 1)
+        change.key, change.range_end = _bytes_in(permission, 2), _bytes_in(permission, 3)
     elif action == Action.REVOKE:
-        found.key, found.range_end = _bytes_in(fields, 2), _bytes_in(fields, 3)
-    return found
+        change.key, change.range_end = _bytes_in(fields, 2), _bytes_in(fields, 3)
+    return change
 
 
 def _password_hash(plain: bytes, hashed: bytes, request_id: int) -> bytes:
@@ -205,8 +210,8 @@ def _password_hash(plain: bytes, hashed: bytes, request_id: int) -> bytes:
         return base64.b64decode(hashed, validate=True)
     salt = base64.b64encode(hashlib.sha256(b"%d" % request_id).digest()[:16]).rstrip(b"=")
     setting = b"$2a$%02d$%b" % (COST, salt.translate(_BCRYPT_DIGITS))
-    found: bytes = bcrypt.hashpw(plain[:PASSWORD_BYTES_MAX], setting)
-    return found
+    password_hash: bytes = bcrypt.hashpw(plain[:PASSWORD_BYTES_MAX], setting)
+    return password_hash
 
 
 def _bytes_in(fields: FieldValues, number: int) -> bytes:

@@ -139,9 +139,9 @@ class EtcdLog:
         for number, path in reversed(list(enumerate(self.paths))):
             # A segment's name has the index that was next when it was begun.
             if index and int(path.stem[17:], 16) <= index:
-                found = find_start(path, lambda record: read_fields(record.data).get(3, 0) <= index)
-                if found is not None:
-                    return _Start(number, *found)
+                start = find_start(path, lambda record: read_fields(record.data).get(3, 0) <= index)
+                if start is not None:
+                    return _Start(number, *start)
         return _BEGINNING
 
     def _scan(self, number: int, path: Path, records: Iterable[Record]) -> None:
@@ -193,7 +193,7 @@ class EtcdLog:
             terms.append(self.last)
 
     def _finish(self, reader: SegmentReader) -> None:
-        committed = {found for found in self.snapshots if 0 < found.index <= self.commit}
+        committed = {snapshot for snapshot in self.snapshots if 0 < snapshot.index <= self.commit}
         self.snapshots = sorted(committed, reverse=True)
         for snapshot in self.snapshots:
             if self._contradicts(snapshot):  # it came from the leader, and replaced the log

@@ -80,8 +80,8 @@ class Comparison:
         own_count = 0
         low: bytes | None = ALL_KEYS
         while low is not None:
-            found, low = self._store.count_page(low, None, revision, PAGE_KEYS)
-            own_count += found
+            page_key_count, low = self._store.count_page(low, None, revision, PAGE_KEYS)
+            own_count += page_key_count
         if own_count != count:
             raise _differs(revision, f"the source has {count} keys, the copy {own_count}")
 

@@ -86,7 +86,7 @@ class Mirror:
     def forget_unused_leases(self) -> None:
         """Remove the leases that have no keys, or a placeholder would stay for each past lease."""
         leases = self.store.leases
-        for lease in [one for one in leases if not one.keys]:
+        for lease in [lease for lease in leases if not lease.keys]:
             leases.remove(lease.id)
         leases.changed.clear()
 
@@ -99,13 +99,13 @@ class Mirror:
                 key = quoted(min(leases.keys_of(lease.id)))
                 raise SourceError(f"the source lacks lease {lease.id % 2**64:016x} of key {key}")
         for id_, ttl_s in ttls_s.items():
-            found = leases.find(id_)
-            if found is None:
+            existing = leases.find(id_)
+            if existing is None:
                 leases.add(Lease(id_, ttl_s, FIRST_INDEX))
             else:
-                found.ttl_s = ttl_s
-                found.granted_index = FIRST_INDEX
-                found.remaining_s = 0
+                existing.ttl_s = ttl_s
+                existing.granted_index = FIRST_INDEX
+                existing.remaining_s = 0
         leases.changed.clear()
 
     def compact(self, revision: int) -> None:
@@ -123,7 +123,9 @@ class Mirror:
                 source.is_sealed = True
             writer = FileWriter(self._directory)
             with fatal_on_os_error("write to", self._directory.path):
-                for batch in read_batches(self._directory, [one.state(one.end) for one in sources]):
+                for batch in read_batches(
+                    self._directory, [source.state(source.end) for source in sources]
+                ):
                     writer.write(batch)
             engine.replace_files(sources, writer.finish())
             for source in sources:

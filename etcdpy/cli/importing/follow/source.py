@@ -83,15 +83,17 @@ class Source:
         while True:
             ranges = (rpc_pb2.RangeRequest(key=key) for key in keys[: self._txn_ops_max])
             request = rpc_pb2.TxnRequest(
-                success=[rpc_pb2.RequestOp(request_range=one) for one in ranges]
+                success=[rpc_pb2.RequestOp(request_range=key_range) for key_range in ranges]
             )
             result = self._call("KV/Txn", request.SerializeToString())
             if result.status.text != TOO_MANY_OPERATIONS.text or self._txn_ops_max == 1:
                 break
             self._txn_ops_max //= 2
         response = self._decode("KV/Txn", result, rpc_pb2.TxnResponse)
-        found = [next(iter(one.response_range.kvs), None) for one in response.responses]
-        return response.header.revision, found
+        key_values = [
+            next(iter(operation.response_range.kvs), None) for operation in response.responses
+        ]
+        return response.header.revision, key_values
 
     def is_compacted(self, revision: int) -> bool:
         """Return whether a revision that the source has reached can no longer be read."""
@@ -140,8 +142,14 @@ class Source:
     def granted_ttls_s(self, ids: Sequence[int]) -> dict[int, int]:
         """Return the granted TTLs of those leases that still exist."""
         requests = [rpc_pb2.LeaseTimeToLiveRequest(ID=id_).SerializeToString() for id_ in ids]
-        found = self._call_each("Lease/LeaseTimeToLive", requests, rpc_pb2.LeaseTimeToLiveResponse)
-        return {id_: one.grantedTTL for id_, one in zip(ids, found, strict=True) if one.grantedTTL}
+        responses = self._call_each(
+            "Lease/LeaseTimeToLive", requests, rpc_pb2.LeaseTimeToLiveResponse
+        )
+        return {
+            id_: response.grantedTTL
+            for id_, response in zip(ids, responses, strict=True)
+            if response.grantedTTL
+        }
 
     def find_auth_status(self) -> tuple[bool, int] | None:
         """Return whether authentication is enabled and the auth revision; None for etcd 3.4."""

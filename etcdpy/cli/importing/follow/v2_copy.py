@@ -142,9 +142,9 @@ class V2Copy:
         say(f"Copied {nodes}{checked}.")
         if self._listing is not None:
             paths = sorted({*WELL_KNOWN_PATHS, *self._options.hidden_paths})
-            found = (path for path in paths if _has(self._listing, path))
+            copied = (path for path in paths if _has(self._listing, path))
             say(
-                f"Hidden v2 paths copied: {', '.join(map(quoted, found)) or 'none'}. Others cannot"
+                f"Hidden v2 paths copied: {', '.join(map(quoted, copied)) or 'none'}. Others cannot"
                 " be found, because no request lists names that begin with _. If you have any,"
                 f" name them with --v2-hidden-path, or {_USE_DIRECTORY}."
             )

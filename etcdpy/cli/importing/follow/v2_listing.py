@@ -104,8 +104,8 @@ def _node_of(fields: dict[str, Any]) -> tuple[bytes, Node]:
 
 def find_newest(root: Node) -> tuple[bytes, int]:
     """Return the path and the index of the node that was modified last."""
-    found = ((path, node.modified_index) for path, node in walk_paths(root, ROOT))
-    return max(found, key=lambda one: one[1], default=(ROOT, 0))
+    modifications = ((path, node.modified_index) for path, node in walk_paths(root, ROOT))
+    return max(modifications, key=lambda modification: modification[1], default=(ROOT, 0))
 
 
 def build_tree(root: Node, index: int) -> Tree:
