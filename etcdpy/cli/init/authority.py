@@ -41,10 +41,16 @@ class Authority:
         key = _read_key(folder / "ca-key.pem")
         path = folder / "ca.pem"
         # While a CA is being rotated, the file has the old one too.
-        own = [one for one in read_certificates(path) if one.public_key() == key.public_key()]
+        own = [
+            certificate
+            for certificate in read_certificates(path)
+            if certificate.public_key() == key.public_key()
+        ]
         if not own:
             raise ConfigError(f"{folder}/ca-key.pem is not the key of {path}; restore both files")
-        self._issuer = Issuer(max(own, key=lambda one: one.not_valid_after_utc), key)
+        self._issuer = Issuer(
+            max(own, key=lambda certificate: certificate.not_valid_after_utc), key
+        )
         self._is_renewal = is_renewal
         self._end = self._issuer.certificate.not_valid_after_utc
         #: When the certificates end that are issued now.

@@ -16,7 +16,9 @@ PROGRAM: Final = "bin/etcdpy"
 def find_own() -> Path:
     """Return the build that runs this command. A package has its commands at the top, too."""
     parents = Path(sys.argv[0]).resolve().parents[:2]
-    return next((one for one in parents if (one / PROGRAM).exists()), Path(sys.prefix).resolve())
+    return next(
+        (parent for parent in parents if (parent / PROGRAM).exists()), Path(sys.prefix).resolve()
+    )
 
 
 def find_linked() -> Path:
@@ -39,7 +41,7 @@ def after_switch(build: Path) -> Path:
     if build != LINK.parent.resolve() / LINK.name:
         return build
     places = (Path(f"{LINK}-venv-{number}") for number in itertools.count(1))
-    return next(one for one in places if not one.exists())
+    return next(place for place in places if not place.exists())
 
 
 def switch(build: Path) -> None:

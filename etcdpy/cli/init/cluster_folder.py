@@ -99,7 +99,7 @@ def set_aside(folder: Path, addresses: Sequence[str]) -> Iterator[str]:
         if (own / "etcdpy.env").exists() and not (own / "data").exists():  # a member may run there
             (folder / PREVIOUS).mkdir(0o700, exist_ok=True)
             paths = (folder / PREVIOUS / f"{own.name}.{number}" for number in itertools.count(1))
-            kept = own.rename(next(one for one in paths if not one.exists()))
+            kept = own.rename(next(path for path in paths if not path.exists()))
             yield f"Moved {own} to {kept}, so that it is not installed again."
 
 
@@ -113,9 +113,13 @@ def _create_secrets(folder: Path, names: Sequence[str]) -> None:
 
 def _keep_replaced_password(folder: Path, plan: Plan) -> list[str]:
     """The machines' folders may have the last copies of the password that works."""
-    paths = [folder / one / "root-password" for one in ("", *plan.machines)]
+    paths = [folder / subfolder / "root-password" for subfolder in ("", *plan.machines)]
     new, *copies = [path.read_bytes() if path.exists() else b"" for path in paths]
-    kept = [keep_previous(folder, "root-password", one) for one in {*copies} - {new, b""} if new]
+    kept = [
+        keep_previous(folder, "root-password", password)
+        for password in {*copies} - {new, b""}
+        if new
+    ]
     return [
         f"The root password in {folder} has changed, and {path} has the old one.\n"
         "That does not change it in a cluster that has already run. For that, see\n"
@@ -139,7 +143,9 @@ def _write_credentials(
 
 def _write_settings(own: Path, plan: Plan, shared: Mapping[str, str]) -> list[str]:
     unit = render_unit(shared.get("ETCD_BACKUP_URL", plan.backup_url))
-    settings, unshared = (templates.render_settings(plan, own.name, one) for one in (shared, {}))
+    settings, unshared = (
+        templates.render_settings(plan, own.name, overrides) for overrides in (shared, {})
+    )
     return [
         *update_file(own / "etcdpy.service", unit, own, PUBLIC),
         *update_file(own / "etcdpy.sh", templates.render_profile(plan), own, PUBLIC),

@@ -54,9 +54,9 @@ def _run(invocation: Invocation) -> int:
         _describe(folder, plan, changes, is_new=not old.has_secrets),
         *changes.notes,
         *(
-            f"Warning: {one} is not one of {', '.join(plan.machines)}, so it was not removed."
-            for one in parse_addresses(values["remove"])
-            if one not in old.machines
+            f"Warning: {address} is not one of {', '.join(plan.machines)}, so it was not removed."
+            for address in parse_addresses(values["remove"])
+            if address not in old.machines
         ),
         *_list_warnings(old, plan, changes, variables.parse_as_written(shared.text)),
         *(["The existing certificates stay as they are. To replace them, add --renew."] * is_late),
@@ -89,7 +89,9 @@ def _check_names(folder: Path, addresses: Sequence[str], clients: Sequence[str])
 
 def _change_plan(old: Plan, added: Sequence[str], values: Mapping[str, Any]) -> Plan:
     removed = parse_addresses(values["remove"])
-    machines = [one for one in dict.fromkeys([*old.machines, *added]) if one not in removed]
+    machines = [
+        address for address in dict.fromkeys([*old.machines, *added]) if address not in removed
+    ]
     if not machines:
         raise ConfigError(f"give the address of each machine, as in: etcdpy init {COMMAND.example}")
     changed: dict[str, Any] = {"machines": machines}
@@ -109,12 +111,12 @@ def _change_plan(old: Plan, added: Sequence[str], values: Mapping[str, Any]) -> 
 
 def _list_variables(plan: Plan, values: Mapping[str, Any]) -> dict[str, str]:
     """Return the variables that the given flags set."""
-    found = {"ETCD_CLIENT_CERT_AUTH": "true"} if values["client-cert-auth"] else {}
+    flag_variables = {"ETCD_CLIENT_CERT_AUTH": "true"} if values["client-cert-auth"] else {}
     if values["backup-url"] is not None:
-        found["ETCD_BACKUP_URL"] = plan.backup_url
+        flag_variables["ETCD_BACKUP_URL"] = plan.backup_url
     if values["backup-url"] == "":
-        found["ETCD_BACKUP_KEY_FILE"] = ""
-    return found
+        flag_variables["ETCD_BACKUP_KEY_FILE"] = ""
+    return flag_variables
 
 
 def _parse_days(text: str) -> int:
@@ -194,9 +196,9 @@ def _list_steps(
     place = quote(os.path.join(".", folder) if re.match(r"-|[^/]*:", str(folder)) else str(folder))
     if plan.is_trial:
         lines = ["Start each member that is not running:"]
-        lines += [f"  etcdpy run {place}/{one} &" for one in machines]
+        lines += [f"  etcdpy run {place}/{address} &" for address in machines]
     else:
-        host = '"root@[$ip]:"' if any(":" in one for one in plan.machines) else "root@$ip:"
+        host = '"root@[$ip]:"' if any(":" in address for address in plan.machines) else "root@$ip:"
         install = f"ssh root@$ip {PROGRAMS}/etcdpy install $ip --restart"
         lines = []
         if not is_new:

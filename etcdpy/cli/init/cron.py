@@ -18,7 +18,7 @@ _MARK: Final = "# etcdpy install replaces this file, unless you delete this line
 
 def write(folder: Path, plan: Plan) -> None:
     """Write the check into a machine's folder. Raises: OSError."""
-    endpoints = ",".join(url_of(one, CLIENT_PORT) for one in plan.machines)
+    endpoints = ",".join(url_of(address, CLIENT_PORT) for address in plan.machines)
     accept = plan.accept and f" --accept {plan.accept}"
     text = plan.mail_to and (
         f"{_MARK}# To change it, run etcdpy init with --mail-to or --accept.\n"

@@ -70,7 +70,9 @@ def keep_previous(folder: Path, name: str, data: bytes) -> Path:
     """Keep a replaced credential once, under the next free number. Raises: OSError."""
     (folder / PREVIOUS).mkdir(0o700, exist_ok=True)
     paths = (folder / PREVIOUS / f"{name}.{number}" for number in itertools.count(1))
-    path = next(one for one in paths if not one.exists() or one.read_bytes() == data)
+    path = next(
+        candidate for candidate in paths if not candidate.exists() or candidate.read_bytes() == data
+    )
     write_file(path, data)
     return path
 

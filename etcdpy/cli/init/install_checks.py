@@ -67,8 +67,8 @@ def check_settings(
         yield f"the settings no longer have {names}. That changes who may connect."
     if names := ", ".join(_list_lost_names(folder)):
         yield f"the new certificate lacks {names}. If clients use that, add --name."
-    secrets = [folder / one for one in {*CREDENTIALS} - {"ca.pem", "member.pem", "root.pem"}]
-    modes = [one.stat().st_mode for one in (*secrets, folder / SETTINGS.name) if one.exists()]
+    secrets = [folder / name for name in {*CREDENTIALS} - {"ca.pem", "member.pem", "root.pem"}]
+    modes = [path.stat().st_mode for path in (*secrets, folder / SETTINGS.name) if path.exists()]
     if folder.stat().st_mode & 0o011 and any(mode & 0o044 for mode in modes):
         yield (
             f"the secrets in {folder} are readable by other users. Keep the modes when you copy"
@@ -81,7 +81,7 @@ def list_unfinished(folder: Path, old: Mapping[str, str], new: Mapping[str, str]
     for name, path in list_other_files(folder, new).items():
         if not os.path.exists(path):  # a later step, or the unit itself, may provide it
             yield f"{path} is missing, and the member needs it to start, as {name}."
-    source, target = (Path(one.get("ETCD_DATA_DIR") or DATA) for one in (old, new))
+    source, target = (Path(settings.get("ETCD_DATA_DIR") or DATA) for settings in (old, new))
     if (source / "member").exists() and not (target / "member").exists():
         yield f"the data is in {source}. Unless you move it to {target}, the member starts empty."
     if new.get("ETCD_FORCE_NEW_CLUSTER", "").lower() in ("1", "t", "true"):
@@ -121,7 +121,7 @@ def _check_cluster(folder: Path) -> None:
     names = [name for name in ("token", "backup.key") if _differs(folder, name)]
     if _differs(folder, "ca.pem"):
         # While a CA is replaced, each version of the file shares a CA with the one before.
-        old, new = (read_certificates(one) for one in (CREDENTIALS["ca.pem"], folder / "ca.pem"))
+        old, new = (read_certificates(path) for path in (CREDENTIALS["ca.pem"], folder / "ca.pem"))
         names += ["ca.pem"] * {*old}.isdisjoint(new)
     if names:
         raise ConfigError(

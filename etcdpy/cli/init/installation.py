@@ -95,7 +95,9 @@ class Installation:
 
     def list_changes(self) -> list[Path]:
         """Return the files that `write` would change."""
-        paths = [one for one in (UNIT, PROFILE, SETTINGS) if len({*_preview(self.folder, one)}) > 1]
+        paths = [
+            path for path in (UNIT, PROFILE, SETTINGS) if len({*_preview(self.folder, path)}) > 1
+        ]
         for source, path in self._list_credentials():
             if not path.exists() or path.read_bytes() != source.read_bytes():
                 paths.append(path)
@@ -109,9 +111,9 @@ class Installation:
             script = script.replace(str(path), f"./{source.name}")
         command = ["sh", "-c", f"{script}\nenv -0"]
         done = subprocess.run(command, cwd=self.folder, env={}, capture_output=True, check=False)
-        found = variables.parse_environment(done.stdout)
-        files = found.keys() & ("ETCDCTL_CACERT", "ETCDCTL_CERT", "ETCDCTL_KEY")
-        return found | {name: str(self.folder / found[name]) for name in files}
+        login = variables.parse_environment(done.stdout)
+        files = login.keys() & ("ETCDCTL_CACERT", "ETCDCTL_CERT", "ETCDCTL_KEY")
+        return login | {name: str(self.folder / login[name]) for name in files}
 
     def write(self, *, has_other_work: bool = False) -> bool:
         """Write the files and register the service. Return whether there was anything to report."""
@@ -171,8 +173,8 @@ class Installation:
             )
         for name in filter(self.settings.get, self.edits):
             own, wanted = (
-                variables.render_for_display(name, one.get(name, ""))
-                for one in (self.new, self.settings)
+                variables.render_for_display(name, settings.get(name, ""))
+                for settings in (self.new, self.settings)
             )
             yield f"{own} in {SETTINGS} overrides the folder. To end that, write there: {wanted}"
 

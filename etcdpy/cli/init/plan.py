@@ -57,7 +57,7 @@ class Plan(BaseModel, frozen=True, extra="forbid"):
                 "other machines cannot reach a loopback address; use only loopback addresses for a"
                 " trial on this machine, and another folder for a real cluster"
             )
-        if len({":" in one for one in self.machines if is_ip(one)}) > 1:
+        if len({":" in address for address in self.machines if is_ip(address)}) > 1:
             raise ConfigError(
                 "use either IPv4 or IPv6 addresses, because a member must connect to its peers from"
                 " the address in its certificate"
@@ -98,7 +98,9 @@ class Plan(BaseModel, frozen=True, extra="forbid"):
 def load_plan(folder: Path) -> Plan:
     """Return the plan of a folder, which may be empty or missing. Raises: ConfigError, OSError."""
     writer = read_text(folder / _VERSION).strip() if (folder / _VERSION).exists() else ""
-    theirs, ours = ([*map(int, re.findall(r"\d+", one)[:3])] for one in (writer, __version__))
+    theirs, ours = (
+        [*map(int, re.findall(r"\d+", version)[:3])] for version in (writer, __version__)
+    )
     if theirs > ours:
         raise ConfigError(
             f"etcdpy {writer} has written {folder}, and {__version__} could drop its settings;"

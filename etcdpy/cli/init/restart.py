@@ -57,7 +57,7 @@ def converge(change: Installation, flags: Mapping[str, Any]) -> str:
         outcome = "Updated" if paths else "Nothing to do"
         outcome = "Restarted" if action in _RESTARTS else "Started" if facts.is_new else outcome
         if flags["dry-run"]:
-            return "\n".join([*(f"Would change {one}." for one in paths), f"Dry run: {outcome}."])
+            return "\n".join([*(f"Would change {path}." for path in paths), f"Dry run: {outcome}."])
         if action in _RESTARTS:
             _confirm(state, permission)
         change.write(has_other_work=is_switch or action in _RESTARTS)

@@ -50,11 +50,11 @@ def decide(facts: Facts) -> Action:
 
 def find_obstacle(name: str, members: Sequence[Peer]) -> str:
     """Return why the cluster cannot do without the member of this name, or ""."""
-    if all(one.name != name for one in members):
+    if all(member.name != name for member in members):
         return f"the cluster has no member named {name}"
-    voters = [one for one in members if one.is_voter]
-    others = [one for one in voters if one.name != name]
-    faults = [f"{one.name} {one.fault}" for one in others if one.fault]
+    voters = [member for member in members if member.is_voter]
+    others = [voter for voter in voters if voter.name != name]
+    faults = [f"{voter.name} {voter.fault}" for voter in others if voter.fault]
     if others == voters or len(others) - len(faults) >= majority(len(voters)):
         return ""
     return "; ".join([f"the cluster of {len(voters)} would have no quorum without it", *faults])

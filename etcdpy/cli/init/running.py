@@ -32,10 +32,10 @@ def is_outdated(state: Mapping[str, str], settings: Mapping[str, str]) -> bool:
     if not _is_newer(SETTINGS, state):
         return False  # a drop-in explains any difference
     used = read_environment(state)
-    removed = [one for one in used if one.startswith(("ETCD", "AWS_"))]
+    removed = [name for name in used if name.startswith(("ETCD", "AWS_"))]
     names = [
         *settings,
-        *(one for one in removed if f"{one}={used[one]}" not in state["Environment"]),
+        *(name for name in removed if f"{name}={used[name]}" not in state["Environment"]),
     ]
     changed = [name for name in names if settings.get(name, "") != used.get(name, "")]
     return is_affected(state, changed)

@@ -87,21 +87,24 @@ def prepare(folder: Path, plan: Plan, old: Plan, flags: Mapping[str, str]) -> Sh
         if edits.get(_BACKUP_URL) and not any(own.get(_BACKUP_KEY) for own in existing):
             edits[_BACKUP_KEY] = ""  # a key would not fit the existing backup
         text = variables.assign_as_written(text, edits)
-        lines = [variables.render_for_display(*one) for one in edits.items()]
+        lines = [variables.render_for_display(*edit) for edit in edits.items()]
         notes.append(
             "\n  ".join([f"All machines have these edits, so {path} has them now:", *lines])
         )
     text = _apply_flags(text, flags)
     shared = variables.parse_as_written(text)
-    results = {}
+    settings_by_address = {}
     for address in dict.fromkeys([*plan.machines, *machines]):
-        result = templates.render_settings(plan, address, shared)
+        settings_text = templates.render_settings(plan, address, shared)
         if address in machines:
-            result = variables.merge(*machines[address], result)[0]
-        results[address] = variables.parse(result)
+            settings_text = variables.merge(*machines[address], settings_text)[0]
+        settings_by_address[address] = variables.parse(settings_text)
     for address in plan.machines:
         place = f"{path} or {folder / address}/etcdpy.env"
-        notes += [f"Warning: {one}" for one in validate(results[address], place, existing)]
+        notes += [
+            f"Warning: {warning}"
+            for warning in validate(settings_by_address[address], place, existing)
+        ]
     if lost := _find_lost_lines(machines, old, shared):
         problem = f"{path} no longer sets {', '.join(lost)}"
         if {*lost} & {*ACCESS} and {*plan.machines} - {*old.machines}:
@@ -110,10 +113,12 @@ def prepare(folder: Path, plan: Plan, old: Plan, flags: Mapping[str, str]) -> Sh
                 " Put that back, or first run this without a new address, and then the loop"
             )
         notes.append(f"Warning: {problem}, so the machines return to the default.")
-    if disputed := _find_disputes({one: results[one] for one in machines}, shared):
+    if disputed := _find_disputes(
+        {address: settings_by_address[address] for address in machines}, shared
+    ):
         choice = f"write the right value of each into {path}, or an empty one to leave it out"
         problem = f"machines disagree about who may connect: {'; '.join(disputed)}"
-        if any(one not in machines for one in plan.machines):
+        if any(address not in machines for address in plan.machines):
             raise ConfigError(f"the {problem}. Before a new machine gets its settings, {choice}")
         notes.append(f"The {problem}.\nFor the next machine, {choice}.")
     if shared.get("ETCD_ENABLE_V2") == "":
@@ -204,7 +209,9 @@ def _is_mistyped(name: str) -> bool:
 def _read_machines(folder: Path, addresses: list[str]) -> dict[str, _Machine]:
     machines = {}
     for address in addresses:
-        last, current = (folder / address / one / "etcdpy.env" for one in (GENERATED, ""))
+        last, current = (
+            folder / address / subfolder / "etcdpy.env" for subfolder in (GENERATED, "")
+        )
         if current.exists() and last.exists():
             read_settings(folder / address)  # an empty file is no edit
             machines[address] = _Machine(read_generated(last), read_text(current))
@@ -215,11 +222,11 @@ def _find_common_edits(
     machines: Mapping[str, _Machine], plan: Plan, shared: Mapping[str, str]
 ) -> dict[str, str]:
     """Return what was changed alike for all machines, unless the shared file has changed it too."""
-    found = []
+    edits_of_machines = []
     for address, machine in machines.items():
         last, current = map(variables.parse, machine)
         new = variables.parse(templates.render_settings(plan, address, shared))
-        found.append(
+        edits_of_machines.append(
             {
                 (name, current.get(name, ""))
                 for name in last | current
@@ -231,7 +238,7 @@ def _find_common_edits(
         )
     return {
         name: value
-        for name, value in sorted(set.intersection(*found) if found else ())
+        for name, value in sorted(set.intersection(*edits_of_machines) if edits_of_machines else ())
         if not (_IDENTITY.fullmatch(name) or _is_mistyped(name) or name == "ETCD_JOIN")
         and "\n" not in value  # the shared file has no place for a second line
     }

@@ -35,14 +35,14 @@ def render_settings(plan: Plan, address: str, shared: Mapping[str, str]) -> str:
     sections = {
         "This machine.": {
             "NAME": address,
-            "LISTEN_CLIENT_URLS": ",".join(url_of(one, CLIENT_PORT) for one in listened),
+            "LISTEN_CLIENT_URLS": ",".join(url_of(host, CLIENT_PORT) for host in listened),
             "ADVERTISE_CLIENT_URLS": url_of(address, CLIENT_PORT),
             "LISTEN_PEER_URLS": url_of(own, PEER_PORT),
             "INITIAL_ADVERTISE_PEER_URLS": url_of(address, PEER_PORT),
             "LISTEN_METRICS_URLS": url_of(own, METRICS_PORT, "http"),
         },
         "The cluster. A member that has no data joins the members at these URLs.": {
-            "JOIN": ",".join(url_of(one, PEER_PORT) for one in plan.machines),
+            "JOIN": ",".join(url_of(machine, PEER_PORT) for machine in plan.machines),
             "CLUSTER_SIZE": str(plan.size),
             "JOIN_TOKEN_FILE": TOKEN,
         },
@@ -75,11 +75,17 @@ def render_settings(plan: Plan, address: str, shared: Mapping[str, str]) -> str:
     ]
     added = dict(shared)
     for title, values in sections.items():
-        chosen = {f"ETCD_{name}": added.pop(f"ETCD_{name}", one) for name, one in values.items()}
-        lines += ["", f"# {title}", *(variables.render(*one) for one in chosen.items() if one[1])]
+        chosen = {
+            f"ETCD_{name}": added.pop(f"ETCD_{name}", default) for name, default in values.items()
+        }
+        lines += [
+            "",
+            f"# {title}",
+            *(variables.render(*variable) for variable in chosen.items() if variable[1]),
+        ]
     if any(added.values()):
         lines += ["", "# From cluster.env in the cluster's folder."]
-        lines += [variables.render(*one) for one in added.items() if one[1]]
+        lines += [variables.render(*variable) for variable in added.items() if variable[1]]
     return "\n".join([*lines, ""])
 
 
@@ -91,7 +97,7 @@ def render_profile(plan: Plan) -> str:
 
 def render_etcdctl_variables(plan: Plan, folder: Path, *, has_endpoints: bool = True) -> str:
     """Return a script that makes `etcdctl` log in as root. It holds no secret itself."""
-    endpoints = ",".join(url_of(one, CLIENT_PORT) for one in plan.machines)
+    endpoints = ",".join(url_of(address, CLIENT_PORT) for address in plan.machines)
     values = {"ENDPOINTS": endpoints} if has_endpoints else {}
     values["CACERT"] = f"{folder}/ca.pem"
     if plan.requires_client_certificates:

@@ -130,7 +130,9 @@ def _delete_data(places: Mapping[str, str]) -> None:
             _remove(*(folder / name for name in _DATA_FILES))
         else:
             _remove_from(folder, *_DATA_FILES)
-    logs = [one for one in entries if _AUDIT_LOG_NAME.fullmatch(one.name) and not one.is_symlink()]
+    logs = [
+        path for path in entries if _AUDIT_LOG_NAME.fullmatch(path.name) and not path.is_symlink()
+    ]
     _remove(*logs, _PLACES)
 
 
@@ -140,7 +142,7 @@ def _find_copies(settings: Mapping[str, str]) -> Iterator[Path]:
     if name := settings.get("ETCD_NAME"):  # the previous release recorded none
         folders += [Path.home() / name, Path.cwd() / name]
     token = CREDENTIALS["token"]
-    for folder in dict.fromkeys(one.resolve() for one in folders):
+    for folder in dict.fromkeys(path.resolve() for path in folders):
         copy = folder / "token"
         if copy.is_file() and token.exists() and copy.read_bytes() == token.read_bytes():
             if (folder.parent / PLAN).exists() or (folder / PLAN).exists():

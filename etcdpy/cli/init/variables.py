@@ -107,7 +107,7 @@ def parse_as_written(text: str) -> dict[str, str]:
 
 def parse_environment(data: bytes) -> dict[str, str]:
     """Return the variables of a process, each of which ends with a null byte."""
-    return dict(one.partition("=")[::2] for one in os.fsdecode(data).split("\0"))
+    return dict(assignment.partition("=")[::2] for assignment in os.fsdecode(data).split("\0"))
 
 
 def _unquote(value: str) -> str:
