@@ -24,7 +24,9 @@ def open_browser(url: str, environ: Mapping[str, str]) -> bool:
         program = shutil.which(command[0], path=environ.get("PATH"))
         if program is None:
             continue
-        if _TEXT_BROWSERS & {os.path.basename(one) for one in (program, os.path.realpath(program))}:
+        if _TEXT_BROWSERS & {
+            os.path.basename(path) for path in (program, os.path.realpath(program))
+        }:
             continue
         try:
             # In its own session it cannot reach the terminal, and Ctrl-C does not close it.

@@ -65,9 +65,9 @@ def choose_columns(
     ends = sorted((view.last_index for view in views), reverse=True)
     pinned: list[Sequence[int]] = [range(end, 0, -1)[:PINNED_MAX] for end in ends]
     pinned += [
-        [entry.index for entry in one.entries[:PINNED_MAX]]
-        for one in overwritten
-        if now_s - one.at_s < PINNED_S
+        [entry.index for entry in dropped.entries[:PINNED_MAX]]
+        for dropped in overwritten
+        if now_s - dropped.at_s < PINNED_S
     ]
     # One index from each group in turn, so that a narrow screen still shows every group.
     wanted = chain(chain.from_iterable(zip_longest(*pinned)), range(ends[0], 0, -1)[:count])

@@ -135,10 +135,10 @@ class Playground:
         """Return the member that is most likely to serve a request, preferring `serving`."""
         return max(
             self.members.values(),
-            key=lambda one: (
-                one.is_serving and not one.is_repairing,
-                not one.is_isolated,
-                one is self.serving,
+            key=lambda member: (
+                member.is_serving and not member.is_repairing,
+                not member.is_isolated,
+                member is self.serving,
             ),
         )
 
@@ -146,13 +146,13 @@ class Playground:
         """Return the members, their logs and the timeline as a JSON object."""
         members = self.members.values()
         columns = log_table.choose_columns(
-            [one.view for one in members],
-            [one.overwritten for one in members],
+            [member.view for member in members],
+            [member.overwritten for member in members],
             time.monotonic(),
             column_count,
         )
         return {
-            "members": [self._render_member(one, columns) for one in members],
+            "members": [self._render_member(member, columns) for member in members],
             "columns": columns,
             "events": [event._asdict() for event in self.timeline.events],
             "serving": self.serving.server.name,
@@ -163,7 +163,7 @@ class Playground:
         names = self._names
         is_learner = member.is_repairing and view.member_id != 0
         # This page needs no login, so it must not reveal keys that the API would protect.
-        shows_keys = not any(one.view.has_auth for one in self.members.values())
+        shows_keys = not any(observed.view.has_auth for observed in self.members.values())
         return {
             "name": member.server.name,
             "client_url": member.server.client_url,
@@ -185,7 +185,7 @@ class Playground:
         """Return what a member without a vote waits for, as its peers explain it."""
         name = member.server.name
         others = self.members.values()
-        views = [one.view for one in others if one.state is State.RUNNING]
+        views = [peer.view for peer in others if peer.state is State.RUNNING]
         views.sort(key=lambda view: view.role is not Role.LEADER)
         if member.state is State.WAITING:
             reasons = [view.joiners[name] for view in views if name in view.joiners]
@@ -205,7 +205,9 @@ class Playground:
         name = member.server.name
         if member.state not in fault.allowed:
             raise ActionError(f"cannot {action} {name}, because it is {member.state}")
-        others = [one for one in self.members.values() if one is not member and one.is_repairing]
+        others = [
+            peer for peer in self.members.values() if peer is not member and peer.is_repairing
+        ]
         if fault.loses_data and others:
             raise ActionError(
                 f"cannot {action} {name} until {others[0].server.name} is repaired, because the"
@@ -227,7 +229,11 @@ class Playground:
     async def _isolate(self, member: Observed) -> None:
         if member.is_isolated:
             raise ActionError(f"{member.server.name} is already isolated")
-        isolated = [one.server for one in self.members.values() if one.is_isolated or one is member]
+        isolated = [
+            observed.server
+            for observed in self.members.values()
+            if observed.is_isolated or observed is member
+        ]
         await self._inject(partial(self._cluster.partition, *isolated))
         member.is_isolated = True
         self.timeline.add(Kind.FAULT, f"{member.server.name} was cut off from the other members")

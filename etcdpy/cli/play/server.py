@@ -84,7 +84,9 @@ class PlayServer(Server):
         self._session = session
         self._forwarder = Forwarder(playground, session)
         self._described: Mapping[str, object] = _NEW_SESSION  # the last session document
-        self._site = Site(Guard(), files, lambda one: self.spawn(one, self._serve_api(one)))
+        self._site = Site(
+            Guard(), files, lambda exchange: self.spawn(exchange, self._serve_api(exchange))
+        )
         self.set_ready()
 
     def serve(self, exchange: Exchange) -> None:
@@ -164,8 +166,8 @@ class PlayServer(Server):
 
 def _column_count(query: bytes) -> int:
     """Return how many log entries fit on the client's screen."""
-    found = re.fullmatch(rb"columns=([1-9]\d?)", query)
-    return min(int(found[1]), COLUMNS_MAX) if found else COLUMNS_MAX
+    match = re.fullmatch(rb"columns=([1-9]\d?)", query)
+    return min(int(match[1]), COLUMNS_MAX) if match else COLUMNS_MAX
 
 
 def _parse(body: bytes) -> Mapping[str, Any]:

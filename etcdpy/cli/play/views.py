@@ -102,5 +102,5 @@ def _view_of(member: Member) -> View:
         has_auth=replica.kv_machine.store.users.is_enabled,
         is_voter=member.member_id in status.conf.voters,
         waits=member.healer.explain(),
-        joiners={one.request.name: one.reason for one in member.healer.joiners},
+        joiners={joiner.request.name: joiner.reason for joiner in member.healer.joiners},
     )
