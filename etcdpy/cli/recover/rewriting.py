@@ -63,10 +63,12 @@ def rewrite(data_dir: DataDir, unique_stores: Sequence[str], *, keeps_places: bo
         for entry in read_log(start.storage, start.storage.snapshot_meta().index + 1, first_index):
             replayer.apply_entry(entry)
         others = [
-            one for one in stored_membership.list_members(start.tree) if one.id != start.member_id
+            member
+            for member in stored_membership.list_members(start.tree)
+            if member.id != start.member_id
         ]
         # Without a record, a returning store would count as that of another cluster.
-        stores = [start.bindings.expected(one.id) for one in others]
+        stores = [start.bindings.expected(member.id) for member in others]
         for entry in forced.entries:
             replayer.apply_entry(entry)
         store = replayer.store
@@ -80,10 +82,12 @@ def rewrite(data_dir: DataDir, unique_stores: Sequence[str], *, keeps_places: bo
         has_places = keeps_places and level >= SELF_HEALING
         for member in others if has_places else ():
             _keep_place(start, member)
-        record_lost_stores(tree, [*unique_stores, *(label_of(one) for one in stores if one)])
-        result = Rewritten(store.revision, far_above(store.revision), has_places)
-        begin_new_history(store, tree, result.new_revision)
-        stored_membership.record_bumped_revision(tree, result.new_revision)
+        record_lost_stores(
+            tree, [*unique_stores, *(label_of(store_id) for store_id in stores if store_id)]
+        )
+        rewritten = Rewritten(store.revision, far_above(store.revision), has_places)
+        begin_new_history(store, tree, rewritten.new_revision)
+        stored_membership.record_bumped_revision(tree, rewritten.new_revision)
         keep_set_aside(data_dir.files, data_dir.layout)
         _install(start, replayer, forced.hard_state)
     # Last, because the quarantine must stay if the old log does.
@@ -93,7 +97,7 @@ def rewrite(data_dir: DataDir, unique_stores: Sequence[str], *, keeps_places: bo
         start.bindings.records = records._replace(admission=AdmissionState.ADMITTED, stores={})
         start.bindings.save()
     remove_quarantine(data_dir)
-    return result
+    return rewritten
 
 
 def _new_replayer(start: InitialState) -> Replayer:
@@ -131,8 +135,8 @@ def _install(start: InitialState, replayer: Replayer, forced: HardState) -> None
     data_dir.versions.sync()
     listed = stored_membership.list_members(replayer.tree)
     conf = ConfState(
-        tuple(one.id for one in listed if not one.is_learner),
-        tuple(one.id for one in listed if one.is_learner),
+        tuple(member.id for member in listed if not member.is_learner),
+        tuple(member.id for member in listed if member.is_learner),
     )
     # The lost members may have gone further. No position of their logs must name another entry
     # here, or they would count as conflicting when they return.
