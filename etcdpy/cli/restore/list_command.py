@@ -37,7 +37,7 @@ def _summarize(archive: Archive, catalog: Catalog) -> _Summary:
     size_bytes = sum(info.size_bytes for info in catalog.segments)
     for folder in (objects.CHECKPOINTS, objects.CHUNKS):
         listed = archive.target.list_objects(f"{catalog.timeline}/{folder}")
-        size_bytes += sum(one.size_bytes for one in listed)
+        size_bytes += sum(info.size_bytes for info in listed)
     names = [info.name for info in catalog.segments[-_PROBES_MAX:]]
     names += [info.name for info in catalog.checkpoints[-_PROBES_MAX:]]
     for name in reversed(names):
@@ -70,7 +70,9 @@ def _rows_of(summary: _Summary) -> list[tuple[str, ...]]:
 def _table_of(summaries: list[_Summary]) -> str:
     rows = [_HEADINGS, *(row for summary in summaries for row in _rows_of(summary))]
     # Without the key, only the revisions show that v3 was never written.
-    if is_terminal() and all(one.catalog.highest_revision <= FIRST_REVISION for one in summaries):
+    if is_terminal() and all(
+        summary.catalog.highest_revision <= FIRST_REVISION for summary in summaries
+    ):
         at = _HEADINGS.index("REVISIONS")
         rows = [row[:at] + row[at + 1 :] for row in rows]
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]

@@ -64,12 +64,14 @@ class _Printer:
         if is_listed and deletion is not None and deletion.is_one_row and not self._is_json:
             if entry is deletion.first:
                 self._print(_row_of_run(deletion))
-            puts = [one for one in entry.changes if one.action == "put"]
-            entry = entry._replace(changes=[one for one in puts if one.key not in entry.marked])
+            puts = [change for change in entry.changes if change.action == "put"]
+            entry = entry._replace(changes=[put for put in puts if put.key not in entry.marked])
         if entry.time_ms >= self._since_ms:
-            for one in entry.changes:
+            for change in entry.changes:
                 self._print(
-                    json.dumps(self._json_of(entry, one)) if self._is_json else _row(entry, one)
+                    json.dumps(self._json_of(entry, change))
+                    if self._is_json
+                    else _row(entry, change)
                 )
 
     def _print(self, row: str) -> None:

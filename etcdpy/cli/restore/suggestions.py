@@ -51,7 +51,7 @@ def choose(
     chosen = [run for run in runs if run in counted][:limit]
     parts = [part for run in runs for part in run.parts if part.is_worth_listing]
     shown = {*chosen, *[part for part in parts if part in counted][: 2 * limit]}
-    lines = [one for run in chosen for one in _lines_of(run) if one in shown]
+    lines = [line for run in chosen for line in _lines_of(run) if line in shown]
     return lines[::-1], len(runs) + len(parts) - len(lines)
 
 
@@ -71,7 +71,7 @@ def _lines_of(run: Accident) -> list[Accident]:
 
 def suggest(accidents: list[Accident], typed: str, url: str, flags: list[str]) -> Iterator[str]:
     """Yield the lines for the accidents under the prefix `typed`. Each command gets `flags`."""
-    if any(one.kubernetes for one in accidents):
+    if any(accident.kubernetes for accident in accidents):
         if not KUBERNETES_ROOT.startswith(os.fsencode(typed)):
             yield "If a whole Namespace was deleted, use the prefix /registry/ instead."
         yield (
@@ -80,15 +80,19 @@ def suggest(accidents: list[Accident], typed: str, url: str, flags: list[str]) -
         )
     if accidents:
         yield "Possible accidents and the commands that undo them, the likeliest last:"
-    for one in accidents:
-        prefix = os.fsdecode(one.prefix_within(os.fsencode(typed)))
-        span = f"{one.first}..{one.last}" if one.first < one.last else str(one.first)
-        words = ["--from", url, "--overwritten" if one.is_write else "--deleted", span, *flags]
-        words += ["--overwrite"] * one.is_unfinished
-        words += ["--without-lease"] * (one.kind is Kind.REVOKED)
+    for accident in accidents:
+        prefix = os.fsdecode(accident.prefix_within(os.fsencode(typed)))
+        span = (
+            f"{accident.first}..{accident.last}"
+            if accident.first < accident.last
+            else str(accident.first)
+        )
+        words = ["--from", url, "--overwritten" if accident.is_write else "--deleted", span, *flags]
+        words += ["--overwrite"] * accident.is_unfinished
+        words += ["--without-lease"] * (accident.kind is Kind.REVOKED)
         words = [*words, "--", prefix] if prefix.startswith("-") else [prefix, *words]
-        yield escape_unprintable(_describe(one, prefix))
-        yield f"  ETCDCTL_API={one.api[1]} etcdctl restore {' '.join(map(quote, words))}"
+        yield escape_unprintable(_describe(accident, prefix))
+        yield f"  ETCDCTL_API={accident.api[1]} etcdctl restore {' '.join(map(quote, words))}"
 
 
 def _describe(one: Accident, prefix: str) -> str:
