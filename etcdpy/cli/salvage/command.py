@@ -57,9 +57,9 @@ def _run(invocation: Invocation) -> int:
     wal_dir = invocation.values["wal-dir"]
     try:
         with report.capturing_logs(), ExitStack() as stack:
-            for one in filter(None, (directory, wal_dir)):
-                if not isdir(one):
-                    raise CannotCheckError(f"{one} is not a directory")
+            for given_path in filter(None, (directory, wal_dir)):
+                if not isdir(given_path):
+                    raise CannotCheckError(f"{given_path} is not a directory")
             source = Source(directory, wal_dir, report, stack)
             _check_target(path, source)
             scratch = stack.enter_context(closing(ScratchVersions(path=dirname(path))))
@@ -187,8 +187,8 @@ def _find_own(log: Log, members: list[Member]) -> Member | None:
 
 
 def _restore_command(path: str, bump: int, member: Member | None) -> str:
-    found = shutil.which("etcdpy")
-    is_on_path = found is not None and realpath(found) == realpath(sys.argv[0])
+    program = shutil.which("etcdpy")
+    is_on_path = program is not None and realpath(program) == realpath(sys.argv[0])
     words = ["etcdpy"] if is_on_path else [sys.executable, "-m", "etcdpy"]
     data_dir = f"{splitext(path)[0]}.etcd"
     while lexists(data_dir):

@@ -213,8 +213,8 @@ class Log:
         recorded = UNKNOWN_END
         for directory in source.log_paths:
             with suppress(FatalError):
-                found = read_durable_end(source.files, directory, source.store_id)
-                recorded = max(recorded, found.position)
+                durable_end = read_durable_end(source.files, directory, source.store_id)
+                recorded = max(recorded, durable_end.position)
         self.is_end_lost = self._is_interrupted
         if not source.segments:
             self.is_end_lost = True

@@ -160,21 +160,25 @@ class _Candidate(NamedTuple):
 def _read_without_index(data: bytes, offset: int, serial: int) -> Iterator[Record]:
     """Yield the intact records from `offset` on, which follow the version with `serial`."""
     while offset < len(data):
-        found = None
-        for found, following in pairwise(chain(_candidates(data, offset), [None])):
-            assert found is not None
+        candidate = None
+        for candidate, following in pairwise(chain(_candidates(data, offset), [None])):
+            assert candidate is not None
             confirmed = [
-                one
-                for at, one in enumerate(found.serials)
-                if _is_close(serial, one)
-                or (one > serial and following and _is_close(one, following.serials[at]))
+                possible_serial
+                for at, possible_serial in enumerate(candidate.serials)
+                if _is_close(serial, possible_serial)
+                or (
+                    possible_serial > serial
+                    and following
+                    and _is_close(possible_serial, following.serials[at])
+                )
             ]
             if not confirmed:
                 break
             serial = confirmed[0]
-            offset = found.end
-            version = data[found.offset + CHECKSUM_BYTES : offset]
-            yield Record(UNKNOWN, serial, UNKNOWN, version, found.offset)
+            offset = candidate.end
+            version = data[candidate.offset + CHECKSUM_BYTES : offset]
+            yield Record(UNKNOWN, serial, UNKNOWN, version, candidate.offset)
         match = _VERSION_START.search(data, offset + CHECKSUM_BYTES + 1)
         offset = len(data) if match is None else match.start() - CHECKSUM_BYTES
 

@@ -117,11 +117,11 @@ def report_losses(v3: V3Replay, v2: V2Replay, account: Account, *, has_v3_state:
 
 def _merged(ranges: list[Revisions]) -> list[Revisions]:
     merged: list[Revisions] = []
-    for one in sorted(ranges, key=lambda one: one.first):
-        if merged and (merged[-1].last is None or one.first <= merged[-1].last + 1):
+    for span in sorted(ranges, key=lambda span: span.first):
+        if merged and (merged[-1].last is None or span.first <= merged[-1].last + 1):
             first, last = merged.pop()
-            end = None if last is None or one.last is None else max(last, one.last)
+            end = None if last is None or span.last is None else max(last, span.last)
             merged.append(Revisions(first, end))
         else:
-            merged.append(one)
+            merged.append(span)
     return merged

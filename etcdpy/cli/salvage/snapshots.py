@@ -74,14 +74,14 @@ class SnapshotRows:
         progress = self._source.report.progress(f"reading {self._path}", self._size)
         offset, seeds = self._read_file_header()
         while True:
-            found = self._find_block(offset, seeds)
-            if found is None:
+            block = self._find_block(offset, seeds)
+            if block is None:
                 self._report(f"damaged or missing block at offset {offset}")
                 yield None
-                offset, found = self._find_later_block(offset, seeds)
-                if found is None:
+                offset, block = self._find_later_block(offset, seeds)
+                if block is None:
                     return
-            header, data = found
+            header, data = block
             kind, machine, count, length = read_header(header)
             if kind == FOOTER_KIND:
                 return
@@ -133,8 +133,8 @@ class SnapshotRows:
             chain.is_next(header, data)
         seeds = {_stored_crc(header), *(chain.crc for chain in chains)}
         following = damaged + HEADER_BYTES + read_header(header).length
-        if (found := self._find_block(following, seeds)) is not None:
-            return following, found
+        if (block := self._find_block(following, seeds)) is not None:
+            return following, block
         stored: dict[int, int] = {}  # the checksums of possible blocks, by where they end
         for begin in range(damaged + 1, self._size, BLOCK_BYTES):
             window = self._source.read(self._path, begin, BLOCK_BYTES + HEADER_BYTES - 1)
@@ -142,8 +142,8 @@ class SnapshotRows:
                 offset = begin + match.start()
                 header = window[match.start() :][:HEADER_BYTES]
                 if len(header) == HEADER_BYTES:
-                    if found := self._find_block(offset, seeds | {stored.get(offset, 0)}):
-                        return offset, found
+                    if block := self._find_block(offset, seeds | {stored.get(offset, 0)}):
+                        return offset, block
                     stored[offset + HEADER_BYTES + read_header(header).length] = _stored_crc(header)
         return damaged, None
 

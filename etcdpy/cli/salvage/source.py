@@ -41,7 +41,7 @@ class Source:
         self._lock(join(path, layout.LOCK_NAME), stack)
         for directory in logs:
             self._lock(join(directory, layout.LOG_LOCK_NAME), stack)
-        self.segments = [one for log in logs for one in list_segments(self.files, log)[0]]
+        self.segments = [segment for log in logs for segment in list_segments(self.files, log)[0]]
         self.snapshots: list[SnapshotInfo] = []  # newest first
         for directory in snapshots:
             self.snapshots += Snapshots(self.files, directory, b"").listing().snapshots
@@ -50,7 +50,10 @@ class Source:
             raise CannotCheckError(f"{path} has no log, snapshots or version files of etcdpy")
         formats = self._read_formats()
         self.store_id = self._find_store_id(formats)
-        self.format = next((one for one in formats if one.store_id == self.store_id), None)
+        self.format = next(
+            (stored_format for stored_format in formats if stored_format.store_id == self.store_id),
+            None,
+        )
 
     def check_unused(self) -> None:
         """Raise CannotCheckError if a member has created a lock file that was missing."""
@@ -126,7 +129,7 @@ class Source:
         if sum("unknown format version" in error for error in errors) > 1:
             raise CannotCheckError(f"{self.path} is newer than format {LATEST}: upgrade etcdpy")
         is_incomplete = exists(join(self.path, layout.INCOMPLETE_NAME))
-        if is_incomplete or any(one.state == INCOMPLETE for one in formats):
+        if is_incomplete or any(stored_format.state == INCOMPLETE for stored_format in formats):
             raise CannotCheckError(
                 f"a restore or a copy into {self.path} did not finish: repeat it"
             )
@@ -143,7 +146,7 @@ class Source:
             checked.append(in_log[0])
         else:
             checked += in_log
-        named = [one.store_id for one in formats]
+        named = [stored_format.store_id for stored_format in formats]
         votes = Counter(named + checked)
         owner = max(checked or named or [b""], key=votes.__getitem__)
         is_disputed = len(named) > 1 and len(set(named)) == 1 and owner not in named

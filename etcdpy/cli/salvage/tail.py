@@ -36,7 +36,7 @@ class Step(NamedTuple):
 def writes_of(request: V3Request | None) -> list[Write]:
     """Return the operations of a request that can change keys, in all of its branches."""
     if isinstance(request, TxnRequest):
-        return [one for part in (*request.success, *request.failure) for one in writes_of(part)]
+        return [write for part in (*request.success, *request.failure) for write in writes_of(part)]
     return [request] if isinstance(request, Write) else []
 
 
@@ -80,8 +80,8 @@ class Tail:
 
     def include_last(self) -> None:
         """Move the versions of the last revision to the others."""
-        for found in self.last.values():
-            keep_newest(self.newest, found)
+        for version in self.last.values():
+            keep_newest(self.newest, version)
         self.last = {}
 
     def _read_file(self, source: Source, number: int) -> None:
@@ -90,17 +90,17 @@ class Tail:
         for record in read_records(source, number, None):
             if not record.entry:
                 continue
-            found = found_in_file(path, record)
+            version = found_in_file(path, record)
             serial = record.serial
             if run is not None and serial == run.last_serial + 1:
                 self._runs.pop()
-                run = _Run(run.first_serial, serial, run.after, found.revision)
+                run = _Run(run.first_serial, serial, run.after, version.revision)
             else:
                 is_first = record.sub_revision == 0 or serial == FIRST_SERIAL
-                run = _Run(serial, serial, found.revision - is_first, found.revision)
+                run = _Run(serial, serial, version.revision - is_first, version.revision)
             self._runs.append(run)
-            if found.revision > self._floor:
-                self.add(found)
+            if version.revision > self._floor:
+                self.add(version)
 
     def _find_complete(self) -> int:
         after = self.revision
@@ -132,7 +132,7 @@ def align(
 
     An entry makes at most one revision, which rules out the first entries.
     """
-    sample = min(tail.last.values(), key=lambda found: is_tombstone(found.entry))
+    sample = min(tail.last.values(), key=lambda version: is_tombstone(version.entry))
     version = decode_kv(values.read(sample))
     only_deletes = is_tombstone(sample.entry)
     left: float = revision_count
@@ -151,12 +151,16 @@ def align(
             left -= 1
             if left <= 0:
                 earliest = earliest or step.index
-                if any(_can_make(one, version.key, version.value, sample) for one in writes):
+                if any(_can_make(write, version.key, version.value, sample) for write in writes):
                     writers = [*writers[:1], step.index]
                 elif isinstance(writes[0], LeaseRevoke) and only_deletes:
                     revokes = [*revokes[:1], step.index]
-    found = writers + gaps + revokes
-    return Alignment(found[0], earliest, found[0] in gaps, len(found) == 1) if found else None
+    candidates = writers + gaps + revokes
+    return (
+        Alignment(candidates[0], earliest, candidates[0] in gaps, len(candidates) == 1)
+        if candidates
+        else None
+    )
 
 
 def _can_make(write: Write, key: bytes, value: bytes, found: Found) -> bool:

@@ -52,8 +52,8 @@ class Base:
     @property
     def damage(self) -> tuple[int, int]:
         """The numbers of lost revisions and of lost values."""
-        revision_count = sum((one.last or 0) - one.first + 1 for one in self.lost)
-        return revision_count, sum(found.is_damaged for found in self.newest.values())
+        revision_count = sum((span.last or 0) - span.first + 1 for span in self.lost)
+        return revision_count, sum(version.is_damaged for version in self.newest.values())
 
 
 def choose_base(source: Source, log: Log, values: Values) -> Base:
@@ -186,18 +186,18 @@ class _Loader:
         base = self._base
         revision = FIRST_REVISION + 1
         has_hole = False
-        for found in self._read_versions(totals):
-            if found is None:
+        for version in self._read_versions(totals):
+            if version is None:
                 has_hole = True
                 continue
             if has_hole:
-                base.lost.append(Revisions(revision, found.revision))
-            revision = found.revision
+                base.lost.append(Revisions(revision, version.revision))
+            revision = version.revision
             has_hole = False
-            keep_newest(base.newest, found)
+            keep_newest(base.newest, version)
         if has_hole:
             base.lost.append(Revisions(revision, totals.revision))
-        live_count = sum(not is_tombstone(found.entry) for found in base.newest.values())
+        live_count = sum(not is_tombstone(version.entry) for version in base.newest.values())
         if self._may_have_dead or (live_count != totals.live_keys and not base.lost):
             # The tombstone of a dead version may have been in any later revision.
             first = base.lost[0].first if base.lost else FIRST_REVISION + 1

@@ -106,9 +106,9 @@ class V3Replay:
 
     def find_damaged(self, key: bytes) -> Found | None:
         """Return the current version of a key if its value is lost."""
-        found = self.damaged.get(key)
-        entry = None if found is None else self.store.live.find(key)
-        return found if found and entry and mod_revision(entry) == found.revision else None
+        version = self.damaged.get(key)
+        entry = None if version is None else self.store.live.find(key)
+        return version if version and entry and mod_revision(entry) == version.revision else None
 
     def _steps_after(self, index: int, *, applies_levels: bool = False) -> Iterator[Step | Gap]:
         for item in self._log.read_after(index, self._base.term):
@@ -126,24 +126,24 @@ class V3Replay:
 
     def _load(self, newest: Newest, revision: int) -> None:
         self._repair(newest)
-        for key, found in newest.items():
-            if found.is_damaged:
+        for key, version in newest.items():
+            if version.is_damaged:
                 entry = self.store.live.find(key)
-                older = found.older
+                older = version.older
                 if entry is not None and older is None and not self.find_damaged(key):
                     older = self._values.spool(self.store.engine.load(entry))
-                self.damaged[key] = found._replace(older=older)
+                self.damaged[key] = version._replace(older=older)
         self._values.load(self.store, newest.values(), revision)
         newest.clear()
 
     def _repair(self, newest: Newest) -> None:
         """Take lost values from the log, where the checksums of their records identify them."""
-        if not any(found.is_damaged for found in newest.values()):
+        if not any(version.is_damaged for version in newest.values()):
             return
-        for item in self._log.read_after(0):
-            if isinstance(item, Gap) or machine_of(item) != KEYS:
+        for entry in self._log.read_after(0):
+            if isinstance(entry, Gap) or machine_of(entry) != KEYS:
                 continue
-            for key, value in _values_in(commands.decode(item.data[HEADER_BYTES:]).request):
+            for key, value in _values_in(commands.decode(entry.data[HEADER_BYTES:]).request):
                 remains = newest[key].remains if key in newest else None
                 if remains is not None and remains.has_value(value):
                     newest[key] = self._values.spool(remains.with_value(value))
@@ -157,8 +157,8 @@ class V3Replay:
         if not base.state_index:
             self.auth.lose_state()
         last = tail.complete_after
-        for found in base.newest.values():
-            tail.add(found)
+        for version in base.newest.values():
+            tail.add(version)
         if base.newest:
             last = tail.revision
         if base.revision > tail.revision:
@@ -186,23 +186,23 @@ class V3Replay:
         self._is_exact, self._sure, self._highest = is_last, floor, tail.revision
         if not tail.last:
             return
-        found = align(tail, self._values, self._steps_after(index), tail.revision - floor)
-        if found is None:
+        alignment = align(tail, self._values, self._steps_after(index), tail.revision - floor)
+        if alignment is None:
             self._log.note_lost_end(f"but the version files reach revision {tail.revision}")
             end = self._log.last_index + 1
-            found = Alignment(end, end, is_in_gap=True, is_certain=True)
+            alignment = Alignment(end, end, is_in_gap=True, is_certain=True)
         is_complete = tail.complete_after <= floor
         if not is_complete:
             self.lost.append(Revisions(floor + 1, tail.complete_after))
-        self._resume_index = found.index
-        self._doubt_index = found.earliest
-        if found.is_certain:
-            self._doubt_index, self._sure = found.index, tail.revision - 1
-        if found.is_in_gap:
+        self._resume_index = alignment.index
+        self._doubt_index = alignment.earliest
+        if alignment.is_certain:
+            self._doubt_index, self._sure = alignment.index, tail.revision - 1
+        if alignment.is_in_gap:
             tail.include_last()
-        elif found.is_certain:
+        elif alignment.is_certain:
             # If the count leaves no choice, each lost entry made one of the revisions.
-            self._is_tight = found.index == found.earliest and is_complete
+            self._is_tight = alignment.index == alignment.earliest and is_complete
             self._has_tombstones = tail.has_tombstones
             self._is_exact = is_complete and not self.lost
         self._load(tail.newest, tail.revision - bool(tail.last))

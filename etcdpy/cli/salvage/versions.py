@@ -67,9 +67,11 @@ def keep_newest(newest: Newest, found: Found) -> None:
         if is_first or found.revision < other.revision:
             found, other = other, found
         if found.is_damaged:
-            olders = [one for one in (found.older, other, other.older) if one]
-            readable = [one for one in olders if not one.is_damaged]
-            found = found._replace(older=max(readable, key=lambda one: one.revision, default=None))
+            olders = [version for version in (found.older, other, other.older) if version]
+            readable = [version for version in olders if not version.is_damaged]
+            found = found._replace(
+                older=max(readable, key=lambda version: version.revision, default=None)
+            )
     newest[key] = found
 
 
@@ -119,10 +121,10 @@ class Values:
 
         A lease that the store lacks is added as a placeholder, with a `granted_index` of 0.
         """
-        ordered = sorted(versions, key=lambda found: found.revision)
+        ordered = sorted(versions, key=lambda version: version.revision)
         progress = self._source.report.progress("copying keys", len(ordered), "keys")
-        for found in ordered:
-            version = self.read(found)
+        for located in ordered:
+            version = self.read(located)
             key = key_of(version)
             lease = lease_of(version)
             previous = store.live.find(key)
