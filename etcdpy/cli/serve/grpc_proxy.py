@@ -210,8 +210,13 @@ async def _sync_endpoints(members: AsyncChannel, interval_s: float) -> None:
         await asyncio.sleep(interval_s)
         response = await members.call("/etcdserverpb.Cluster/MemberList", b"", timeout_s=interval_s)
         if response.status.is_ok:
-            found = rpc_pb2.MemberListResponse.FromString(response.message).members
-            urls = [url for member in found if not member.isLearner for url in member.clientURLs]
+            listed_members = rpc_pb2.MemberListResponse.FromString(response.message).members
+            urls = [
+                url
+                for member in listed_members
+                if not member.isLearner
+                for url in member.clientURLs
+            ]
             if urls:
                 try:
                     await members.replace(urls)
@@ -232,16 +237,16 @@ async def _sync_endpoints(members: AsyncChannel, interval_s: float) -> None:
 async def resolve_endpoints(settings: Settings) -> Sequence[str]:
     """Return the members' endpoints, from DNS discovery or `--endpoints`. Raises: StartError."""
     if settings.discovery_srv:
-        found = await discover_endpoints(
+        records = await discover_endpoints(
             settings.discovery_srv,
             settings.discovery_srv_name,
             settings.cacert,
             is_insecure=settings.insecure_discovery,
         )
-        if found:
+        if records:
             return [
                 f"{url.partition('://')[0]}://{record.host}:{record.port}"
-                for url, record in found.items()
+                for url, record in records.items()
             ]
     return settings.endpoints
 
@@ -261,11 +266,11 @@ def build_client_tls(settings: Settings) -> ServerTls | None:
         from etcdpy.http.tls.self_signed import make_self_signed  # noqa: PLC0415
 
         directory = Path(settings.data_dir) / "fixtures" / "proxy"
-        made = make_self_signed(
+        self_signed = make_self_signed(
             directory, [settings.listen_addr], settings.self_signed_cert_validity
         )
-        cert_file = str(made.cert)
-        key_file = str(made.key)
+        cert_file = str(self_signed.cert)
+        key_file = str(self_signed.key)
     files = TlsSettings(
         cert_file=cert_file,
         key_file=key_file,

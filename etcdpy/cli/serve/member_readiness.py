@@ -23,8 +23,10 @@ async def notify_when_settled(tree: Tree, member_id: int) -> None:
 def _is_unsettled(tree: Tree, member_id: int) -> bool:
     """Return whether the member is due for promotion, or has been removed and is about to stop."""
     listed = stored_membership.list_members(tree)
-    own = next((one for one in listed if one.id == member_id), None)
+    own = next((member for member in listed if member.id == member_id), None)
     if own is None:
         return True
-    is_full = 0 < stored_membership.cluster_size(tree) <= sum(not one.is_learner for one in listed)
+    is_full = (
+        0 < stored_membership.cluster_size(tree) <= sum(not member.is_learner for member in listed)
+    )
     return own.is_learner and own.is_managed and not is_full

@@ -61,10 +61,10 @@ def _request_short_time_slice() -> None:
         return
     set_attributes, get_attributes = calls
     call = ctypes.CDLL(None).syscall
-    found = ctypes.create_string_buffer(_ATTRIBUTES.size)
-    if call(get_attributes, 0, found, _ATTRIBUTES.size, 0) != 0:
+    attributes = ctypes.create_string_buffer(_ATTRIBUTES.size)
+    if call(get_attributes, 0, attributes, _ATTRIBUTES.size, 0) != 0:
         return
-    _, policy, flags, nice, priority, _, _, _ = _ATTRIBUTES.unpack(found)
+    _, policy, flags, nice, priority, _, _, _ = _ATTRIBUTES.unpack(attributes)
     if policy == _SCHED_OTHER:
         wanted = _ATTRIBUTES.pack(
             _ATTRIBUTES.size, policy, flags, nice, priority, TIME_SLICE_NS, 0, 0

@@ -96,9 +96,9 @@ async def _initial_peer_urls(config: Config, stored: StoredCluster) -> Sequence[
         log.info('proxy: using peer urls [%s] from cluster file "%s"', " ".join(known), path)
         return known
     initial_members = await _resolve_initial_members(config)
-    found = sorted({url for member in initial_members.values() for url in member})
-    log.info("proxy: using peer urls [%s] ", " ".join(found))
-    return found
+    peer_urls = sorted({url for member in initial_members.values() for url in member})
+    log.info("proxy: using peer urls [%s] ", " ".join(peer_urls))
+    return peer_urls
 
 
 async def _resolve_initial_members(config: Config) -> Mapping[str, Sequence[str]]:

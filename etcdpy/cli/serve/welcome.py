@@ -28,7 +28,9 @@ _INTERVALS_MAX: Final = 20
 
 def describe(config: Config, listeners: Sequence[Listener]) -> str:
     """Return the line for a member with these client listeners."""
-    first = min(listeners, key=lambda one: (_is_unix(one), not one.accepts_cleartext))
+    first = min(
+        listeners, key=lambda listener: (_is_unix(listener), not listener.accepts_cleartext)
+    )
     address = listening_address(first)
     scheme = "http" if first.accepts_cleartext else "https"
     curl = ["curl"]
