@@ -81,13 +81,13 @@ def _parse_age_ns(text: str) -> int:
 
 def _check_age(source: str, time_ms: int, age_ns_max: int, report: Report) -> None:
     age_ns = time.time_ns() - time_ms * NS_PER_MS
-    found = f"the newest state in {source} is from {format_time_ms(time_ms)}"
+    description = f"the newest state in {source} is from {format_time_ms(time_ms)}"
     if age_ns < -_SKEW_NS_MAX:
-        report.add_problem(f"{found}, which is in the future, so its age is unknown")
+        report.add_problem(f"{description}, which is in the future, so its age is unknown")
     elif age_ns > age_ns_max:
         age = format_duration(age_ns - age_ns % NS_PER_S)
         limit = format_duration(age_ns_max)
-        report.add_problem(f"{found}, {age} ago, which exceeds --max-age {limit}")
+        report.add_problem(f"{description}, {age} ago, which exceeds --max-age {limit}")
 
 
 def _check(invocation: Invocation, report: Report) -> int | None:
@@ -117,8 +117,8 @@ def _check(invocation: Invocation, report: Report) -> int | None:
         )
     if is_member:
         check_data_directory(source, values["wal-dir"], report)
-    elif names and (found := find_member_file(SourceFiles(), source)):
-        check_etcd_directory((path / found).parents[1], values["wal-dir"], report)
+    elif names and (member_file := find_member_file(SourceFiles(), source)):
+        check_etcd_directory((path / member_file).parents[1], values["wal-dir"], report)
     else:
         raise CannotCheckError(
             f"{source} is not a data directory, a snapshot file or a continuous backup"

@@ -77,7 +77,11 @@ def _check_files(
                 f" {len(intact)} snapshots, {len(check.states)} version files"
             )
             point = _check_content(data_dir, versions, segments, intact, report)
-        used = usable[:1] if point is None else [one for one in intact if one.info == point.found]
+        used = (
+            usable[:1]
+            if point is None
+            else [snapshot for snapshot in intact if snapshot.info == point.found]
+        )
         lost_count = check.check_values(used[0].manifest if used else [], segments)
     if point is None:
         report.show(f"remedy: the member cannot start; {describe_remedy(*layout)}")
@@ -97,7 +101,11 @@ def _find_repairable_log(
     files: SourceFiles, directory: str, store_id: bytes, intact: list[IntactSnapshot]
 ) -> list[Segment]:
     """Return the part of a damaged log that a start keeps, if a snapshot covers the rest."""
-    terms = {one.info.index: one.info.term for one in intact if not one.info.is_received}
+    terms = {
+        snapshot.info.index: snapshot.info.term
+        for snapshot in intact
+        if not snapshot.info.is_received
+    }
     with suppress(FatalError):
         paths = list_segments(files, directory)[0]
         return find_intact_log(files, directory, paths, store_id, {0: 0} | terms).segments
@@ -113,16 +121,16 @@ def _open(files: SourceFiles, layout: Layout, report: Report) -> DataDir | None:
             f"{error}: stop the member, or verify a snapshot from `etcdctl snapshot save`"
         ) from error
     except (ConfigError, FatalError) as error:
-        found = _read_formats(files, layout)
-        is_newer = "etcdpy.format: unknown format" in str(error) and not found
-        if is_newer or any(store.state == MOVING for store in found):
+        formats = _read_formats(files, layout)
+        is_newer = "etcdpy.format: unknown format" in str(error) and not formats
+        if is_newer or any(store.state == MOVING for store in formats):
             raise CannotCheckError(str(error)) from error
         report.add_problem(str(error))
         return None
-    found = _read_formats(files, layout)
+    formats = _read_formats(files, layout)
     if data_dir.is_fresh:
         data_dir.close()
-        if all(store.state == CREATING for store in found):
+        if all(store.state == CREATING for store in formats):
             raise CannotCheckError(f"{layout.path} has no data: its first start did not finish")
         report.add_problem(
             f"{join(layout.path, STORE_NAME)} is missing: a member would start empty"
@@ -130,7 +138,7 @@ def _open(files: SourceFiles, layout: Layout, report: Report) -> DataDir | None:
         return None
     for patch in data_dir.patches:
         report.add_problem(f"{patch.finding.path} is damaged; the next start repairs it")
-    is_copied = not data_dir.patches and found != [data_dir.description] * 2
+    is_copied = not data_dir.patches and formats != [data_dir.description] * 2
     if data_dir.format_version >= V3_ENGINE and is_copied:
         report.note(
             f"{join(layout.path, FORMAT_NAME)} does not match {STORE_NAME}, as when only that"
@@ -141,18 +149,18 @@ def _open(files: SourceFiles, layout: Layout, report: Report) -> DataDir | None:
 
 def _read_formats(files: SourceFiles, layout: Layout) -> list[Format]:
     """Return the contents of the store file and the format file, as far as they are readable."""
-    found = []
+    formats = []
     for name in (STORE_NAME, FORMAT_NAME):
         with suppress(FatalError):
-            found.append(read_format(files, join(layout.path, name)))
-    return found
+            formats.append(read_format(files, join(layout.path, name)))
+    return formats
 
 
 def _find_format(files: SourceFiles, layout: Layout) -> Format | None:
     """Return the format by which the files of a rejected directory can still be checked."""
-    found = _read_formats(files, layout)
-    is_known = len(set(found)) == 1 and found[0].state == READY
-    return found[0] if is_known else None
+    formats = _read_formats(files, layout)
+    is_known = len(set(formats)) == 1 and formats[0].state == READY
+    return formats[0] if is_known else None
 
 
 def _find_usable(
@@ -160,10 +168,14 @@ def _find_usable(
 ) -> list[IntactSnapshot]:
     """Omit the snapshots from a leader that were never installed, whose files may be gone."""
     installed = None
-    if segments and any(one.info.is_received for one in intact):
+    if segments and any(snapshot.info.is_received for snapshot in intact):
         with suppress(FatalError):  # the check of the content reports it
-            installed = choose(snapshots, [one.info for one in intact], segments, 0).found
-    return [one for one in intact if not one.info.is_received or one.info == installed]
+            installed = choose(snapshots, [snapshot.info for snapshot in intact], segments, 0).found
+    return [
+        snapshot
+        for snapshot in intact
+        if not snapshot.info.is_received or snapshot.info == installed
+    ]
 
 
 def _check_content(
@@ -202,7 +214,7 @@ def _check_content(
         try:
             identity = Identity.decode(segments[-1].header.metadata, data_dir)
             report.show(f"member: {identity.member_id:x} of cluster {identity.cluster_id:x}")
-            point = choose(snapshots, [one.info for one in intact], segments, 0, accept)
+            point = choose(snapshots, [snapshot.info for snapshot in intact], segments, 0, accept)
             try:
                 _replay(data_dir, point, states, scratch, report)
             except DamagedFileError as error:  # the check of the values finds out what that means

@@ -31,7 +31,7 @@ class VersionCheck:
         self.states: dict[int, FileState] = {}
         self._versions = versions
         self._report = report
-        self._newest = {state.number for one in snapshots[:1] for state in one.manifest}
+        self._newest = {state.number for snapshot in snapshots[:1] for state in snapshot.manifest}
         for position, (info, manifest) in enumerate(snapshots[:2]):
             if position and any(self._is_removed(state) for state in manifest):
                 # This is normal after a start that had to skip a snapshot.
@@ -46,8 +46,8 @@ class VersionCheck:
             try:
                 size_bytes = verify_index(self._versions, state)
                 if not self._versions.read(versions_name(number), size_bytes - 1, 1):
-                    found = self._versions.size_of(versions_name(number))
-                    problem = f"it is truncated at offset {found}"
+                    actual_size_bytes = self._versions.size_of(versions_name(number))
+                    problem = f"it is truncated at offset {actual_size_bytes}"
                     raise self._versions.report_damage(versions_name(number), problem)
             except FatalError as error:
                 self._report.add_problem(str(error))
@@ -60,7 +60,7 @@ class VersionCheck:
         """
         total = sum(state.version_count for state in self.states.values())
         progress = self._report.progress("checking version files", total, "versions")
-        paths = [one.path for one in segments]
+        paths = [segment.path for segment in segments]
         needed = {state.number: state for state in used}
         lost_count = 0
         for number, state in sorted((needed | self.states).items()):
