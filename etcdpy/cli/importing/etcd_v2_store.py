@@ -91,7 +91,8 @@ class _Scanner:
                 int(match["created"]),
                 parse_time(match["expiration"].decode()),
             )
-            self.offset, is_first = match.end(), not match["file"]
+            self.offset = match.end()
+            is_first = not match["file"]
             depth += is_first
 
     def rest(self) -> Any:

@@ -193,10 +193,13 @@ def _user_request(action: Action, request: RaftRequest) -> UserRequest:
         change.role = _bytes_in(fields, 2)
     elif action == Action.GRANT:
         permission = read_fields(_bytes_in(fields, 2))
-        change.has_grant, change.grant = 2 in fields, _number_in(permission, 1)
-        change.key, change.range_end = _bytes_in(permission, 2), _bytes_in(permission, 3)
+        change.has_grant = 2 in fields
+        change.grant = _number_in(permission, 1)
+        change.key = _bytes_in(permission, 2)
+        change.range_end = _bytes_in(permission, 3)
     elif action == Action.REVOKE:
-        change.key, change.range_end = _bytes_in(fields, 2), _bytes_in(fields, 3)
+        change.key = _bytes_in(fields, 2)
+        change.range_end = _bytes_in(fields, 3)
     return change
 
 

@@ -93,7 +93,8 @@ def open_source(path: Path, wal_path: Path | None, *, verify_hash: bool) -> Iter
             directory = EtcdDirectory(member, wal_path, stack, skips_old_log=True)
             database = directory.database
         else:
-            directory, database = None, stack.enter_context(open_database(path))
+            directory = None
+            database = stack.enter_context(open_database(path))
         with reading(database.path):
             if directory is None and verify_hash:
                 check_digest(path)
