@@ -113,7 +113,8 @@ def _is_intact(name: str) -> bool:
 
 
 def _differs(folder: Path, name: str) -> bool:
-    old, new = CREDENTIALS[name], folder / name
+    old = CREDENTIALS[name]
+    new = folder / name
     return _is_intact(name) and new.exists() and old.read_bytes() != new.read_bytes()
 
 
