@@ -218,7 +218,8 @@ class Playground:
         except Error as error:
             raise ActionError(f"cannot {action} {name}: {error}") from None
         if fault.loses_data:
-            member.view, member.overwritten = View(is_voter=False), Overwritten()
+            member.view = View(is_voter=False)
+            member.overwritten = Overwritten()
             member.is_repairing = True
             member.is_behind = False
         member.state = state_of(member.server, is_repairing=member.is_repairing)
