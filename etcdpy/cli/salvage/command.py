@@ -110,7 +110,8 @@ def _salvage(source: Source, values: Values, path: str, *, assumes_no_auth: bool
     floor = 0 if base.is_complete and v2.is_complete else time.time_ns() // 1000
     revision = far_above(max(store.revision, floor))
     if account.counts or is_shared:  # clients may have seen later indexes, and hold later tokens
-        tree.index, tree.history = far_above(max(tree.index, floor)), History()
+        tree.index = far_above(max(tree.index, floor))
+        tree.history = History()
         if store.users.is_enabled:
             store.users.revision = max(revision, store.users.revision + BUMP_STEP)
     output.write_snapshot(path, store, keys.versions, tree, report)

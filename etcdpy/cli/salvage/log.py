@@ -149,7 +149,8 @@ class Log:
             self._source.report.add_problem(f"{path}: the log before this segment is incomplete")
             self._is_interrupted = True
         self._continue_at(header.last_index + 1, header.last_term)
-        self.commit, self.metadata = max(self.commit, header.hard_state[2]), header.metadata
+        self.commit = max(self.commit, header.hard_state[2])
+        self.metadata = header.metadata
 
     def _read_frame(self, path: str, salt: bytes, data: bytes, frame: Frame) -> None:
         try:
@@ -173,7 +174,8 @@ class Log:
             first, last = entries[0][1], entries[-1][1]
             is_adjacent = is_adjacent and first == self.last_index + 1
             self._continue_at(first, entries[0][0])
-            self.last_index, self._term = last, entries[-1][0]
+            self.last_index = last
+            self._term = entries[-1][0]
             if run is not None and is_adjacent and run.end - run.offset < SPAN_BYTES:
                 run.end = frame.end
                 run.last = last

@@ -56,7 +56,8 @@ def write_snapshot(
             progress.advance()
     except StopIteration as done:
         layout = done.value
-    progress, digest = report.progress(f"writing {path}", layout.size), hashlib.sha256()
+    progress = report.progress(f"writing {path}", layout.size)
+    digest = hashlib.sha256()
 
     def pieces() -> Iterator[bytes]:
         for piece in filter(None, pages_of(buckets, layout)):
@@ -100,7 +101,8 @@ def _key_items(versions: Iterable[bytes], revision: int) -> ItemBatches:
     sub_revision = 0
     for version in versions:
         modified = mod_revision(version)
-        last, sub_revision = modified, sub_revision + 1 if modified == last else 0
+        sub_revision = sub_revision + 1 if modified == last else 0
+        last = modified
         yield [(_PLACE.pack(modified, b"_", sub_revision), strip_tag_and_length(version))]
     if last < revision:  # etcd's tools take the revision from the last entry
         yield [(_PLACE.pack(revision, b"_", 0), b"")]

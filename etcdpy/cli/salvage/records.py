@@ -75,7 +75,8 @@ class _FileReader:
         self._state = state
         self._index_path = join(source.versions_path, index_name(number))
         self._path = join(source.versions_path, versions_name(number))
-        self._index, self._data = source.read(self._index_path), source.read(self._path)
+        self._index = source.read(self._index_path)
+        self._data = source.read(self._path)
         self._count = float("inf") if state is None else state.version_count
         self._position = self._offset = 0  # of the next record
         self._serial = 0  # of the previous record

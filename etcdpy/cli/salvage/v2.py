@@ -133,7 +133,8 @@ def _read_part(source: Source, info: SnapshotInfo) -> Tree:
         elif row[0] == rows.REMOVED:
             with suppress(EtcdError):
                 tree.delete(Command(CommandKind.DELETE, 0, row[1], is_dir=True, is_recursive=True))
-    tree.index, tree.history = max(index, tree.index), History()
+    tree.index = max(index, tree.index)
+    tree.history = History()
     return tree
 
 

@@ -136,13 +136,15 @@ class _Loader:
             return base
         has_state = self._finish_state() and not reader.has_dropped_row
         if self._totals is not None:
-            base.level, base.revision = V3_ENGINE, self._totals.revision
+            base.level = V3_ENGINE
+            base.revision = self._totals.revision
             base.store.compacted = self._totals.compacted
             base.is_complete = has_state and self._end[1:] == (len(self._manifest),)
             if base.is_complete:
                 self._read_files(self._totals)
         elif len(self._end) > 2:  # the END row of the old format has more fields
-            base.level, base.revision, base.store.compacted = V3_ALARMS, *self._end[1:3]
+            base.level = V3_ALARMS
+            base.revision, base.store.compacted = self._end[1:3]
             base.is_complete = has_state and self._end[3:5] == tuple(self._counts.values())
         else:
             base.is_complete = False

@@ -177,13 +177,17 @@ class V3Replay:
         else:
             self._resume_index = place.index
         self._load(tail.newest, tail.revision - bool(tail.last))
-        self._sure, self._highest = FIRST_REVISION, tail.revision
+        self._sure = FIRST_REVISION
+        self._highest = tail.revision
 
     def _use_tail(self, index: int, *, is_last: bool = False) -> None:
         """Load the revisions after the log entry at `index` from the version files."""
-        self._has_tail, floor = True, self.store.revision
+        self._has_tail = True
+        floor = self.store.revision
         tail = Tail(self._source, floor)
-        self._is_exact, self._sure, self._highest = is_last, floor, tail.revision
+        self._is_exact = is_last
+        self._sure = floor
+        self._highest = tail.revision
         if not tail.last:
             return
         alignment = align(tail, self._values, self._steps_after(index), tail.revision - floor)
@@ -197,7 +201,8 @@ class V3Replay:
         self._resume_index = alignment.index
         self._doubt_index = alignment.earliest
         if alignment.is_certain:
-            self._doubt_index, self._sure = alignment.index, tail.revision - 1
+            self._doubt_index = alignment.index
+            self._sure = tail.revision - 1
         if alignment.is_in_gap:
             tail.include_last()
         elif alignment.is_certain:
@@ -235,7 +240,8 @@ class V3Replay:
 
     def _end_exactness(self) -> None:
         if self._is_exact:
-            self._is_exact, self._sure = False, self.store.revision
+            self._is_exact = False
+            self._sure = self.store.revision
             self._highest = max(self._highest, self._sure)
 
     def _apply(self, step: Step) -> None:
