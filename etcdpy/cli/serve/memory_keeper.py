@@ -94,7 +94,8 @@ class MemoryKeeper:
         is_late = now_s - self._collected_s >= COLLECT_S
         if is_late or young_count - self._young_count >= YOUNG_COLLECTIONS_MAX:
             garbage_collector.collect_unfrozen(thread_time)
-            self._collected_s, self._young_count = now_s, garbage_collector.count_collections()
+            self._collected_s = now_s
+            self._young_count = garbage_collector.count_collections()
         data_bytes = 0 if self._server is None else self._server.estimate_data_bytes()
         self._data_peak_bytes = max(self._data_peak_bytes, data_bytes)
         if self._data_peak_bytes - data_bytes >= STEP_BYTES:

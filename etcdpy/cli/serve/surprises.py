@@ -84,7 +84,8 @@ def _of_urls(
     listen: tuple[str, tuple[str, ...]], advertise: tuple[str, tuple[str, ...]], default: str
 ) -> Iterator[str]:
     """Warn if only one flag of a pair was changed. With both, a proxy or NAT may be in between."""
-    (listen_flag, listened), (advertise_flag, advertised) = listen, advertise
+    listen_flag, listened = listen
+    advertise_flag, advertised = advertise
     port = default.rpartition(":")[2]
 
     def reaches_default(urls: tuple[str, ...], hosts: tuple[str, ...]) -> bool:
