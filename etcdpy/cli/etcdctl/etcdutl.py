@@ -105,15 +105,15 @@ def run(words: Sequence[str]) -> int:
     if left[:1] == ["help"]:
         left = [*left[1:], "--help"]
     while not command.handler and (typed := strip_flags(left, _flags_of(command))):
-        found = _find_subcommand(command, typed[0])
-        if found is None and command is ROOT:
+        subcommand = _find_subcommand(command, typed[0])
+        if subcommand is None and command is ROOT:
             text = f"unknown command {go_quote(typed[0])} for {go_quote(_NAME)}"
             print(f"Error: {text}\nRun '{_NAME} --help' for usage.", file=sys.stderr)
             raise CtlError(text)
-        if found is None:
+        if subcommand is None:
             break
         left.remove(typed[0])
-        command = found
+        command = subcommand
     try:
         options, arguments = parse_flags(left, _flags_of(command))
     except FlagError as error:
@@ -142,8 +142,8 @@ def _subcommands_of(group: Command) -> list[Command]:
 
 def _find_subcommand(group: Command, word: str) -> Command | None:
     """Return the subcommand that `word` names or uniquely abbreviates; no name begins another."""
-    found = [command for command in _subcommands_of(group) if command.last_word.startswith(word)]
-    return found[0] if len(found) == 1 else None
+    matches = [command for command in _subcommands_of(group) if command.last_word.startswith(word)]
+    return matches[0] if len(matches) == 1 else None
 
 
 def _flags_of(command: Command) -> tuple[Flag, ...]:

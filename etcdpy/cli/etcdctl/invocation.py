@@ -47,8 +47,8 @@ class Invocation:
     @property
     def is_unreachable(self) -> bool:
         """Whether the command tried to connect and reached no server."""
-        found = {client.was_reached for client in self._clients}
-        return False in found and True not in found
+        reached_states = {client.was_reached for client in self._clients}
+        return False in reached_states and True not in reached_states
 
     def require_arguments(self, count_min: int, count_max: int | None, message: str) -> list[str]:
         """Return the arguments after checking their number. Raises: ArgumentsError(message)."""

@@ -104,11 +104,11 @@ def explain(
         is_open = reason in (_SLOW, _NO_RESPONSE)
         # A process that waits for its data serves only probes, so it looks like another server.
         is_guess = reason in (_NOT_ETCD, _CLOSED)
-        found = find_condition(text, tls, has_tls=has_tls) if is_open or is_guess else ""
-        if not (found and (is_guess or reason is _NO_RESPONSE)):
+        condition = find_condition(text, tls, has_tls=has_tls) if is_open or is_guess else ""
+        if not (condition and (is_guess or reason is _NO_RESPONSE)):
             print_condition(text, reason.text)
-        if found:
-            print_condition(text, found)
+        if condition:
+            print_condition(text, condition)
 
 
 def find_failure(text: str, tls: "ssl.SSLContext | None", *, has_tls: bool) -> str:

@@ -19,11 +19,11 @@ class LargeRangeResponse(RangeResponse):
     @classmethod
     def read(cls, data: bytes) -> Self:
         """Decode a serialized Range response."""
-        found = rpc_pb2.RangeResponse.FromString(data)
+        response = rpc_pb2.RangeResponse.FromString(data)
         return cls(
-            header=ResponseHeader.read(found.header.SerializeToString()),
-            kvs=cast("Sequence[KeyValue]", found.kvs),
-            more=found.more,
-            count=found.count,
+            header=ResponseHeader.read(response.header.SerializeToString()),
+            kvs=cast("Sequence[KeyValue]", response.kvs),
+            more=response.more,
+            count=response.count,
             size_bytes=len(data),
         )

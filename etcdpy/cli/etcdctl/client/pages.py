@@ -56,9 +56,9 @@ def pages(
     while True:
         response = fetch_range(client, request, expected)
         yield response
-        found = len(response.kvs)
+        key_count = len(response.kvs)
         if not response.more or not pager.advance(
-            response.header.revision, response.kvs[-1].key, found, response.size_bytes
+            response.header.revision, response.kvs[-1].key, key_count, response.size_bytes
         ):
             return
-        expected = 0 if is_for_json else pager.left_count or response.count - found
+        expected = 0 if is_for_json else pager.left_count or response.count - key_count

@@ -147,8 +147,8 @@ def _object(fields: Mapping[str, object]) -> bytes:
 def _fields_of(message: Message) -> dict[str, object]:
     """Return the non-empty fields of a message in declaration order."""
     given = vars(message)
-    found = {name: given.get(name) for _, name, _ in message.fields}
-    return {name: value for name, value in found.items() if value or isinstance(value, Message)}
+    declared = {name: given.get(name) for _, name, _ in message.fields}
+    return {name: value for name, value in declared.items() if value or isinstance(value, Message)}
 
 
 def header_object(header: ResponseHeader) -> dict[str, object]:

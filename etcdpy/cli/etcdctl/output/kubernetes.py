@@ -111,10 +111,10 @@ def _decode(value: bytes) -> _Decoded | None:
     try:
         if value.startswith(_MAGIC):
             return _decode_protobuf(Envelope.read(value[len(_MAGIC) :]))
-        found = json.loads(value)
+        document = json.loads(value)
     except (ValueError, RecursionError):
         return None
-    return _Decoded(found) if isinstance(found, dict) else None
+    return _Decoded(document) if isinstance(document, dict) else None
 
 
 def _decode_protobuf(envelope: Envelope) -> _Decoded:

@@ -125,7 +125,7 @@ def _with_descendants(roots: set[int]) -> set[int]:
             state, parent = file.read().rpartition(b")")[2].split()[:2]
             if state != b"Z":
                 parents[pid] = int(parent)
-    found = roots & parents.keys()
-    while children := {pid for pid, parent in parents.items() if parent in found} - found:
-        found |= children
-    return found
+    pids = roots & parents.keys()
+    while children := {pid for pid, parent in parents.items() if parent in pids} - pids:
+        pids |= children
+    return pids

@@ -147,9 +147,9 @@ class Client(V2Client):
 
                 if error.os_error is None or not proves_tls(error.os_error):
                     return
-                if any(self._is_serving(one, limits) for one in endpoints):
+                if any(self._is_serving(endpoint, limits) for endpoint in endpoints):
                     return
-            self.endpoints = [secure.get(one, one) for one in self.endpoints]
+            self.endpoints = [secure.get(endpoint, endpoint) for endpoint in self.endpoints]
             return
 
     def _is_serving(self, url: str, limits: Limits) -> bool:
@@ -166,13 +166,13 @@ class Client(V2Client):
     def sync(self) -> None:
         """Replace the endpoints with the members' client URLs. Raises: CtlError, RequestError."""
         members = read_json(self.send(V2Request("GET", "/v2/members")).body)["members"]
-        found = [url for member in members for url in member["clientURLs"]]
-        if not found:
+        client_urls = [url for member in members for url in member["clientURLs"]]
+        if not client_urls:
             given = ",".join(self.endpoints)
             raise CtlError(_UNPUBLISHED.format(given), SERVER_FAILED)
-        if are_https(self.endpoints) and not are_https(found):
+        if are_https(self.endpoints) and not are_https(client_urls):
             self.other_login = None  # v3 keeps to the given URLs, so its password always has TLS
-        self.endpoints = sorted(found, key=lambda _: os.urandom(4))
+        self.endpoints = sorted(client_urls, key=lambda _: os.urandom(4))
 
     def send(self, request: V2Request) -> Response:
         """Try the endpoints in turn and return the first response. Raises: RequestError."""

@@ -56,11 +56,11 @@ def _run(words: Sequence[str]) -> int:
     while rest and not settings.is_on("help") and not command.handler:
         if command is not ROOT and rest[0] in ("-h", "--help", "-help", "help", "h"):
             break
-        found = find_subcommand(command, rest[0])
-        if found is None:
+        subcommand = find_subcommand(command, rest[0])
+        if subcommand is None:
             hint = _v3_hint(rest[0]) if command is ROOT else ""
             raise CtlError(f"No help topic for '{rest[0]}'{hint}", _UNKNOWN)
-        command = found
+        command = subcommand
         rest = rest[1:]
     if not command.handler:
         return _show_help(command)

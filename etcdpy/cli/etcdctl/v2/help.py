@@ -28,10 +28,10 @@ def help_on(invocation: Invocation) -> None:
     """Print the help of the command that the arguments name. Raises: CtlError."""
     command = ROOT
     for word in invocation.arguments:
-        found = find_subcommand(command, word)
-        if found is None:
+        subcommand = find_subcommand(command, word)
+        if subcommand is None:
             raise CtlError(f"No help topic for '{word}'", NO_TOPIC_CODE)
-        command = found
+        command = subcommand
     show(command)
 
 

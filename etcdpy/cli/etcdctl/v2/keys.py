@@ -219,12 +219,12 @@ def request_keys(
     response = client.send(request)
     if not response.body:
         raise RequestError("client: response body is empty")
-    found: Node = parse(response.body)
-    if not isinstance(found, dict) or ("errorCode" not in found and "node" not in found):
+    document: Node = parse(response.body)
+    if not isinstance(document, dict) or ("errorCode" not in document and "node" not in document):
         read_json(b"")  # raises the usual error for invalid JSON
-    raise_if_error(found)
-    found["index"] = response.headers.get("x-etcd-index", "0")
-    return found
+    raise_if_error(document)
+    document["index"] = response.headers.get("x-etcd-index", "0")
+    return document
 
 
 def raise_if_error(found: Node) -> None:

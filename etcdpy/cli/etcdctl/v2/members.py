@@ -164,7 +164,7 @@ def _is_healthy(client: Client, member: Member) -> bool:
     for url in urls:
         try:
             body = client.send_to(url, V2Request("GET", "/health")).body
-            found = json.loads(body)["health"]
+            reported_health = json.loads(body)["health"]
         except (HttpError, ValueError, LookupError, TypeError) as error:
             reason = (
                 f'Get "{url}/health": {error}'
@@ -173,7 +173,7 @@ def _is_healthy(client: Client, member: Member) -> bool:
             )
             print(f"failed to check the health of {name} on {url}: {reason}")
             continue
-        word = "healthy" if found in ("true", True) else "unhealthy"
+        word = "healthy" if reported_health in ("true", True) else "unhealthy"
         print(f"{name} is {word}: got {word} result from {url}")
         return word == "healthy"
     print(f"{name} is unreachable: [{' '.join(urls)}] are all unreachable")

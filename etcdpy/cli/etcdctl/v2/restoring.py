@@ -51,13 +51,13 @@ def restore(invocation: Invocation) -> None:
     run.check_access(path)  # a wrong password fails before the download
     stem = path.removesuffix("/*") or "/"  # as `top` prints a directory
     top = stem if source.span else "/" + stem.split("/")[1]
-    with reading_source(), open_v2(source, top) as found:
-        if stem != path and not any(node.path == path for node in found.keys()):  # noqa: SIM118
+    with reading_source(), open_v2(source, top) as backup:
+        if stem != path and not any(node.path == path for node in backup.keys()):  # noqa: SIM118
             path = stem
-        run.plan(_select(found.keys(), path), path, found.targets)
-        if report.approve(found.description):
+        run.plan(_select(backup.keys(), path), path, backup.targets)
+        if report.approve(backup.description):
             with report.writing():
-                run.write(_select(found.keys(), path))
+                run.write(_select(backup.keys(), path))
 
 
 class _Restore:

@@ -136,8 +136,8 @@ def plan(
     for name, node in sorted(wanted.items()):
         is_blocked = any(rival in current for rival in rivals_of(name))
         is_read = is_blocked or name in current or _is_listed(name, prefix)
-        if not is_read and (found := _find_node(client, name)):
-            current[found.key] = found
+        if not is_read and (stored := _find_node(client, name)):
+            current[stored.key] = stored
         for rival in filter(current.__contains__, rivals_of(name)):
             can_prune = _is_listed(rival, prefix) and not (
                 rival in kept or _is_held(rival, current, wanted)
@@ -166,7 +166,7 @@ def _is_held(name: bytes, current: Nodes, wanted: Nodes) -> bool:
 
 def _expires(name: bytes, nodes: Mapping[bytes, KeyValue]) -> bool:
     """Return whether a node has a TTL, or is in a directory that is known to have one."""
-    return any(one in nodes and nodes[one].lease for one in (name, *directories_above(name)))
+    return any(path in nodes and nodes[path].lease for path in (name, *directories_above(name)))
 
 
 def _is_listed(name: bytes, prefix: bytes | None) -> bool:
@@ -255,7 +255,7 @@ def _must_follow(change: Change, earlier: Change) -> bool:
     if is_directory(earlier.key) and change.key.startswith(earlier.key):
         return True
     # A consumer may take the keys of a queue in the order of their indexes or events.
-    first, second = (_IN_ORDER.fullmatch(one.key) for one in (earlier, change))
+    first, second = (_IN_ORDER.fullmatch(write.key) for write in (earlier, change))
     return bool(first and second and first[1] == second[1])
 
 

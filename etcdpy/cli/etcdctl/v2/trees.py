@@ -41,14 +41,16 @@ def export(invocation: Invocation) -> None:
     path = _path_of(_argument(invocation, "export", "key or directory", "/ is all keys"))
     hidden = invocation.options.value("hidden")
     assert isinstance(hidden, tuple)
-    hidden_paths = [_path_of(one) for one in hidden]
-    for one in hidden_paths:
-        if not one.startswith(path + b"/"):
-            raise ArgumentsError(f"--hidden {printable(one)} is not below {printable(path)}/")
+    hidden_paths = [_path_of(argument) for argument in hidden]
+    for hidden_path in hidden_paths:
+        if not hidden_path.startswith(path + b"/"):
+            raise ArgumentsError(
+                f"--hidden {printable(hidden_path)} is not below {printable(path)}/"
+            )
     client = _client(invocation)
     nodes, index = _read_existing(client, path)
-    for one in hidden_paths:
-        nodes |= _read_existing(client, one)[0]
+    for hidden_path in hidden_paths:
+        nodes |= _read_existing(client, hidden_path)[0]
     pairs = [nodes[name] for name in sorted(nodes)]
     for kv in pairs:
         if not is_text(kv.key) or kv.version == LOSSY:
@@ -129,10 +131,10 @@ def _path_of(text: str) -> bytes:
 
 
 def _read_existing(client: Client, path: bytes) -> tuple[Nodes, int]:
-    found = read_tree(client, path)
-    if found is None:
+    listing = read_tree(client, path)
+    if listing is None:
         raise CtlError(f"{printable(path)} does not exist in the v2 store", NOT_FOUND)
-    return found
+    return listing
 
 
 def _read_file(invocation: Invocation, name: str) -> _Contents:

@@ -82,10 +82,10 @@ def _add_own_role(invocation: Invocation, name: str, keys: dict[str, list[str]])
     if name in ("root", "guest"):
         raise CtlError(f"{name} is a built-in role; choose another name for the user")
     _find_roles(invocation, name)
-    found = _find_keys(invocation, name)
-    if found is None:
+    existing_keys = _find_keys(invocation, name)
+    if existing_keys is None:
         _role(invocation, "PUT", name, {"role": name, "permissions": {"kv": keys}})
-    elif found != keys:  # other users may have this role
+    elif existing_keys != keys:  # other users may have this role
         raise CtlError(
             f"Role {name} already exists with other permissions; change it with `role grant` and"
             f" `role revoke`, or run `role remove {name}` first"
@@ -98,18 +98,20 @@ def _find(invocation: Invocation, kind: str, name: str) -> Any:
 
 def _find_keys(invocation: Invocation, role: str) -> dict[str, list[str]] | None:
     """Return a role's patterns for `read` and `write`, if it exists. Raises: CtlError."""
-    found = _find(invocation, "roles", role)
-    if found is None:
+    stored_role = _find(invocation, "roles", role)
+    if stored_role is None:
         return None
-    return {kind: sorted(found["permissions"]["kv"][kind] or ()) for kind in ("read", "write")}
+    return {
+        kind: sorted(stored_role["permissions"]["kv"][kind] or ()) for kind in ("read", "write")
+    }
 
 
 def _find_roles(invocation: Invocation, name: str) -> list[str] | None:
     """Return a user's roles, if it exists. Raises: CtlError if it has any but its own."""
-    found = _find(invocation, "users", name)
-    if found is None:
+    user = _find(invocation, "users", name)
+    if user is None:
         return None
-    roles = [role["role"] for role in found.get("roles") or ()]
+    roles = [role["role"] for role in user.get("roles") or ()]
     if others := [role for role in roles if role != name]:
         raise CtlError(f"User {name} already exists with other roles: {' '.join(others)}")
     return roles
@@ -117,9 +119,9 @@ def _find_roles(invocation: Invocation, name: str) -> list[str] | None:
 
 def get(invocation: Invocation) -> None:
     """Show a user's roles."""
-    found = _user(invocation, "GET", _single_argument(invocation, "username"))
-    roles = [role["role"] for role in found.get("roles") or ()]
-    print(f"User: {found['user']}\nRoles: {' '.join(roles)}")
+    user = _user(invocation, "GET", _single_argument(invocation, "username"))
+    roles = [role["role"] for role in user.get("roles") or ()]
+    print(f"User: {user['user']}\nRoles: {' '.join(roles)}")
 
 
 def list_users(invocation: Invocation) -> None:
@@ -190,9 +192,9 @@ def add_role(invocation: Invocation) -> None:
 
 def get_role(invocation: Invocation) -> None:
     """Print a role's permissions."""
-    found = _role(invocation, "GET", _single_argument(invocation, "role name"))
-    keys = found["permissions"]["kv"]
-    print(f"Role: {found['role']}")
+    role = _role(invocation, "GET", _single_argument(invocation, "role name"))
+    keys = role["permissions"]["kv"]
+    print(f"Role: {role['role']}")
     for kind in ("read", "write"):
         print(f"KV {kind.title()}:", *(keys[kind] or ()), sep="\n\t")
 

@@ -41,5 +41,5 @@ def _has_keys(client: Client, start: bytes, end: bytes) -> bool:
         )
     except HttpError:
         return False  # the hint is optional
-    found = parse_json(response.body)
-    return isinstance(found, dict) and bool(found.get("kvs"))
+    document = parse_json(response.body)
+    return isinstance(document, dict) and bool(document.get("kvs"))

@@ -107,11 +107,11 @@ def children(client: Client, directory: bytes, revision: int = 0) -> Iterator[_E
             return
         request.revision = request.revision or response.header.revision
         request.select(prefix_end(below) if below else key + b"\0", request.range_end)
-        found = len(response.kvs)
-        left = response.count - found
+        key_count = len(response.kvs)
+        left = response.count - key_count
         if (
-            number and found <= _PAGE_KEYS_MIN * _GROWTH
+            number and key_count <= _PAGE_KEYS_MIN * _GROWTH
         ):  # the first request's time includes connecting
-            few = max(_PAGE_KEYS_MIN, int(took_s / _SCAN_S_PER_KEY) - found)
-        is_flat = entry_count > 1 and found < entry_count * few
+            few = max(_PAGE_KEYS_MIN, int(took_s / _SCAN_S_PER_KEY) - key_count)
+        is_flat = entry_count > 1 and key_count < entry_count * few
         request.limit = min(request.limit * _GROWTH if is_flat else few, _PAGE_KEYS_MAX)

@@ -78,29 +78,30 @@ def health(invocation: Invocation) -> None:
     responses: SimpleQueue[_Health] = SimpleQueue()
     for endpoint in endpoints:
         Thread(
-            target=lambda result=endpoint: responses.put(_check_health(invocation, result)),
+            target=lambda checked_endpoint=endpoint: responses.put(
+                _check_health(invocation, checked_endpoint)
+            ),
             daemon=True,
         ).start()
-    found = [responses.get() for _ in endpoints]
+    checks = [responses.get() for _ in endpoints]
     rows = [
-        (result.endpoint, str(not result.error).lower(), result.took, result.error)
-        for result in found
+        (check.endpoint, str(not check.error).lower(), check.took, check.error) for check in checks
     ]
     if output.format_name == "simple":
-        for result in found:
-            if result.error:
-                text = f"{result.endpoint} is unhealthy: failed to commit proposal: {result.error}"
+        for check in checks:
+            if check.error:
+                text = f"{check.endpoint} is unhealthy: failed to commit proposal: {check.error}"
                 print(text, file=sys.stderr)
             else:
-                text = f"{result.endpoint} is healthy: successfully committed proposal"
-                text += f": took = {result.took}"
+                text = f"{check.endpoint} is healthy: successfully committed proposal"
+                text += f": took = {check.took}"
                 print(text, flush=True)
     else:
         output.show(
-            None, (), _health_fields(found), table(("ENDPOINT", "HEALTH", "TOOK", "ERROR"), rows),
-            json=[_health_object(result) for result in found],
+            None, (), _health_fields(checks), table(("ENDPOINT", "HEALTH", "TOOK", "ERROR"), rows),
+            json=[_health_object(check) for check in checks],
         )  # fmt: skip
-    if any(result.error for result in found):
+    if any(check.error for check in checks):
         raise CtlError("unhealthy cluster")
 
 
@@ -135,17 +136,17 @@ def _health_object(result: _Health) -> dict[str, object]:
 
 
 def _health_fields(found: list[_Health]) -> Lines:
-    for result in found:
-        yield f'"Endpoint" : {go_quote(result.endpoint)}'.encode()
-        yield b'"Health" : ' + to_json(not result.error)
-        yield f'"Took" : {result.took}'.encode()
-        yield f'"Error" : {result.error}'.encode()
+    for check in found:
+        yield f'"Endpoint" : {go_quote(check.endpoint)}'.encode()
+        yield b'"Health" : ' + to_json(not check.error)
+        yield f'"Took" : {check.took}'.encode()
+        yield f'"Error" : {check.error}'.encode()
         yield b""
 
 
 def status(invocation: Invocation) -> None:
     """Print the status of each endpoint."""
-    found = list[tuple[str, StatusResponse]]()
+    statuses = list[tuple[str, StatusResponse]]()
     failure = ""
     output = invocation.output
     for endpoint in endpoints_of(invocation):
@@ -153,21 +154,21 @@ def status(invocation: Invocation) -> None:
             client = invocation.client_for([endpoint] if endpoint else ["-"])
             # etcdpy reports its status to any client.
             if (message := client.call_if_login_stalls("Maintenance/Status", b"")) is not None:
-                found.append((endpoint, StatusResponse.read(message)))
+                statuses.append((endpoint, StatusResponse.read(message)))
             else:
-                found.append((endpoint, client.call("Maintenance/Status", b"", StatusResponse)))
+                statuses.append((endpoint, client.call("Maintenance/Status", b"", StatusResponse)))
         except CallError as error:
             failure = f"Failed to get the status of endpoint {endpoint} ({error})"
             print(failure, file=sys.stderr)
     if output.format_name == "protobuf":
         raise output.unsupported_format_error()
-    rows = [_status_row(endpoint, response) for endpoint, response in found]
+    rows = [_status_row(endpoint, response) for endpoint, response in statuses]
     output.show(
         None,
         (", ".join(row).encode() for row in rows),
-        _status_fields(found),
+        _status_fields(statuses),
         table(_STATUS_COLUMNS, rows),
-        json=[{"Endpoint": endpoint, "Status": response} for endpoint, response in found],
+        json=[{"Endpoint": endpoint, "Status": response} for endpoint, response in statuses],
     )
     if failure:
         raise CtlError("")
@@ -214,27 +215,27 @@ def _status_fields(found: list[tuple[str, StatusResponse]]) -> Lines:
 
 def hashkv(invocation: Invocation) -> None:
     """Print the hash of each endpoint's key-value history."""
-    found = list[tuple[str, HashKVResponse]]()
+    hashes = list[tuple[str, HashKVResponse]]()
     failure = ""
     output = invocation.output
     request = HashKVRequest(revision=invocation.options.number("rev"))
     for endpoint in endpoints_of(invocation):
         try:
             client = invocation.client_for([endpoint] if endpoint else ["-"])
-            found.append((endpoint, client.call("Maintenance/HashKV", request, HashKVResponse)))
+            hashes.append((endpoint, client.call("Maintenance/HashKV", request, HashKVResponse)))
         except CallError as error:
             failure = str(error)
             text = f"Failed to get the hash of endpoint {endpoint} ({error})"
             print(text, file=sys.stderr)
     if output.format_name == "protobuf":
         raise output.unsupported_format_error()
-    rows = [(endpoint, str(response.hash)) for endpoint, response in found]
+    rows = [(endpoint, str(response.hash)) for endpoint, response in hashes]
     output.show(
         None,
         (", ".join(row).encode() for row in rows),
-        _hash_fields(found),
+        _hash_fields(hashes),
         table(("ENDPOINT", "HASH"), rows),
-        json=[{"Endpoint": endpoint, "HashKV": response} for endpoint, response in found],
+        json=[{"Endpoint": endpoint, "HashKV": response} for endpoint, response in hashes],
     )
     if failure:
         raise CtlError(failure)

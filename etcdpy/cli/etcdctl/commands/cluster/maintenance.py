@@ -30,12 +30,12 @@ def disarm(invocation: Invocation) -> None:
     client = invocation.client
     ended = list[AlarmMember]()
     last: Message = Message()
-    found = client.call("Maintenance/Alarm", AlarmRequest(action=_GET), AlarmResponse)
-    for alarm in found.alarms:
+    active = client.call("Maintenance/Alarm", AlarmRequest(action=_GET), AlarmResponse)
+    for alarm in active.alarms:
         request = AlarmRequest(action=_DEACTIVATE, memberID=alarm.memberID, alarm=alarm.alarm)
         last = response = client.call("Maintenance/Alarm", request, AlarmResponse)
         ended += response.alarms
-    _show(invocation, AlarmResponse(header=found.header, alarms=ended), last)
+    _show(invocation, AlarmResponse(header=active.header, alarms=ended), last)
 
 
 def defragment(invocation: Invocation) -> None:

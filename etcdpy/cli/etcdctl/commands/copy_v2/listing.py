@@ -110,13 +110,13 @@ class _Tokens:
     def take(self, expected: str) -> str:
         """Return the next character, which must be one of `expected`."""
         self._skip_spaces()
-        found = self._text[self._at]
-        if found not in expected:
+        char = self._text[self._at]
+        if char not in expected:
             raise ValueError(
-                f"found {go_value(found)} instead of {' or '.join(map(go_value, expected))}"
+                f"found {go_value(char)} instead of {' or '.join(map(go_value, expected))}"
             )
         self._at += 1
-        return found
+        return char
 
     def name(self) -> str:
         """Return the name of the next field, and skip its colon."""
@@ -145,9 +145,9 @@ class _Tokens:
         return value
 
     def _skip_spaces(self) -> None:
-        while (found := _TOKEN.search(self._text, self._at)) is None:
+        while (token := _TOKEN.search(self._text, self._at)) is None:
             self._read_more()
-        self._at = found.start()
+        self._at = token.start()
 
     def _read_more(self) -> None:
         rest = self._text[self._at :]

@@ -70,7 +70,7 @@ class Writer:
         try:
             self._copy(batch)
         except CallError as error:
-            if self._limits.shrink(error, len(batch), sum(one.size_bytes for one in batch)):
+            if self._limits.shrink(error, len(batch), sum(pending.size_bytes for pending in batch)):
                 half = len(batch) // 2
                 self._copy_or_split(batch[:half])
                 self._copy_or_split(batch[half:])
@@ -125,7 +125,7 @@ class Writer:
             query.keys_only = keys_only
             request.success.append(query)
         ranges = (result.response_range for result in self._call(request).responses)
-        return [kv for found in ranges if found for kv in found.kvs]
+        return [kv for range_response in ranges if range_response for kv in range_response.kvs]
 
     def _write(self, items: list[Item], stored: dict[bytes, KeyValue]) -> bool:
         """Write the items atomically. Return False if the keys or leases have changed."""

@@ -95,11 +95,11 @@ def load(data: bytes) -> Document:
         if not isinstance(members, dict):
             raise DocumentError(f"`{name}` must be a mapping of keys to values")
         for key, value in members.items():
-            found = _bytes_of(key, key) if name == "keys" else _from_base64(key, key)
-            if not found or found in pairs:
-                problem = "is a duplicate key" if found else "is an empty key"
+            key_bytes = _bytes_of(key, key) if name == "keys" else _from_base64(key, key)
+            if not key_bytes or key_bytes in pairs:
+                problem = "is a duplicate key" if key_bytes else "is an empty key"
                 raise DocumentError(f"{printable(key)} {problem}")
-            pairs[found] = _bytes_of(value, key)
+            pairs[key_bytes] = _bytes_of(value, key)
     prefix = _bytes_of(tree["prefix"], "prefix") if "prefix" in tree else None
     ttls = _ttls_of(tree[_TTLS], pairs) if _TTLS in tree else None
     return Document(prefix, pairs, is_complete, ttls)
@@ -108,10 +108,10 @@ def load(data: bytes) -> Document:
 def _is_another_format(text: str) -> bool:
     """Return whether text is a list, like Consul's export, or JSON without a section of keys."""
     try:
-        found = json.loads(text)
+        parsed = json.loads(text)
     except (ValueError, RecursionError):
         return _YAML_LIST.match(text) is not None
-    return not isinstance(found, dict) or not found.keys() & _SECTIONS
+    return not isinstance(parsed, dict) or not parsed.keys() & _SECTIONS
 
 
 def _ttls_of(section: Tree, pairs: dict[bytes, bytes]) -> dict[bytes, int]:
@@ -169,7 +169,7 @@ def _from_json(text: str) -> Tree:
 
     text = _TRAILING_COMMAS.sub(blank_out, _COMMENTS.sub(blank_out, text))
     try:
-        found: Tree = json.loads(
+        tree: Tree = json.loads(
             text,
             object_pairs_hook=_members_of,
             parse_int=str,
@@ -181,19 +181,19 @@ def _from_json(text: str) -> Tree:
         raise DocumentError(f"line {error.lineno}: invalid JSON: {error.msg}") from None
     except RecursionError:
         raise DocumentError("the document is nested too deeply") from None
-    return found
+    return tree
 
 
 def _members_of(pairs: list[tuple[str, object]]) -> dict[str, object]:
     """Build a JSON object, rejecting duplicate keys, nulls and lists. Raises: DocumentError."""
-    found = dict[str, object]()
+    members = dict[str, object]()
     for name, value in pairs:
-        if name in found:
+        if name in members:
             raise DocumentError(f"{printable(name)} is a duplicate key")
         if value is None or isinstance(value, list):
             _reject_value(name, "null" if value is None else "a list")
-        found[name] = str(value).lower() if isinstance(value, bool) else value
-    return found
+        members[name] = str(value).lower() if isinstance(value, bool) else value
+    return members
 
 
 def _from_yaml(text: str) -> Tree:
@@ -216,7 +216,9 @@ def _find_hint(text: str, line_number: int) -> str:
     """Return the cause of an error that editors and copying introduce, for a 0-based line."""
     # The parser may notice the error one line late.
     lines = "\n".join(text.splitlines()[max(line_number - 1, 0) : line_number + 1])
-    return next((hint for one, hint in _HINTS.items() if re.search(one, lines, re.MULTILINE)), "")
+    return next(
+        (hint for pattern, hint in _HINTS.items() if re.search(pattern, lines, re.MULTILINE)), ""
+    )
 
 
 def _tree_of(node: object, name: str, level: int) -> Tree:
@@ -233,16 +235,16 @@ def _tree_of(node: object, name: str, level: int) -> Tree:
         return str(value)
     if not isinstance(node, yaml.MappingNode) or level > 2:
         _reject_value(name, "a list" if level <= 2 else "a nested structure")
-    found = dict[str, Tree]()
+    mapping = dict[str, Tree]()
     for key_node, value_node in value:
         key = _tree_of(key_node, name, 3)
         if not isinstance(key, str):
             raise DocumentError(f"line {line}: binary keys belong under `base64_keys:`")
-        if key in found:
+        if key in mapping:
             at = key_node.start_mark.line + 1
             raise DocumentError(f"line {at}: {printable(key)} is a duplicate key")
-        found[key] = _tree_of(value_node, key, level + 1)
-    return found
+        mapping[key] = _tree_of(value_node, key, level + 1)
+    return mapping
 
 
 def _reject_value(name: str, what: str) -> NoReturn:

@@ -100,14 +100,14 @@ def _read(name: str) -> _Contents:
             return _Contents(exported.prefix, exported, exported.is_complete)
     from etcdpy.cli.etcdctl.commands.edit import document_parser
 
-    found = document_parser.load_file(name)
-    if found.ttls is not None:
+    loaded = document_parser.load_file(name)
+    if loaded.ttls is not None:
         raise CtlError(
             f"{printable(name)} is a v2 tree, because it has `ttls:`. Set ETCDCTL_API=2 to import"
             " it, or use copy-v2 to copy v2 keys into v3"
         )
-    pairs = [Pair(*pair) for pair in sorted(found.pairs.items())]
-    return _Contents(found.prefix, pairs, found.is_complete)
+    pairs = [Pair(*pair) for pair in sorted(loaded.pairs.items())]
+    return _Contents(loaded.prefix, pairs, loaded.is_complete)
 
 
 def _changes_to(client: Client, wanted: Iterable[Pair], counts: ChangeCounts) -> Iterator[Change]:

@@ -38,15 +38,15 @@ def restore_from(invocation: Invocation, prefix: bytes) -> None:
     report = Report(invocation.options)
     stem = prefix.removesuffix(b"*")  # as `top` prints a prefix
     KeyRange.of_prefix(client, stem)  # a wrong endpoint or password fails before the download
-    with reading_source(), open_v3(source, stem or b"\0", prefix_end(stem)) as found:
-        if stem != prefix and not any(one.key.startswith(prefix) for one in found.keys()):  # noqa: SIM118
+    with reading_source(), open_v3(source, stem or b"\0", prefix_end(stem)) as backup:
+        if stem != prefix and not any(kv.key.startswith(prefix) for kv in backup.keys()):  # noqa: SIM118
             prefix = stem
-        wanted = (one for one in found.keys() if one.key.startswith(prefix))  # noqa: SIM118
+        wanted = (kv for kv in backup.keys() if kv.key.startswith(prefix))  # noqa: SIM118
         restore = _Restore(client, report, drops_leases=invocation.options.is_on("without-lease"))
-        restore.plan(wanted, KeyRange.of_prefix(client, prefix).read(), found)
-        if report.approve(found.description):
+        restore.plan(wanted, KeyRange.of_prefix(client, prefix).read(), backup)
+        if report.approve(backup.description):
             with report.writing():
-                restore.write(found.keys())
+                restore.write(backup.keys())
 
 
 class _Restore:
@@ -67,30 +67,32 @@ class _Restore:
         """Decide about each key of the source. The keys of both sides are sorted."""
         report = self._report
         kv = next(stored, None)
-        for one in wanted:
-            while kv and kv.key < one.key:
+        for saved in wanted:
+            while kv and kv.key < saved.key:
                 kv = next(stored, None)
-            current = kv if kv and kv.key == one.key else None
-            lease = self._lease_for(one.lease)
-            target = found.targets[one.key] if found.targets else None
+            current = kv if kv and kv.key == saved.key else None
+            lease = self._lease_for(saved.lease)
+            target = found.targets[saved.key] if found.targets else None
             left = target.left[:2] if target and target.left else None
             is_as_left = current is not None and left == (hash(current.value), current.lease)
-            if current and (current.value, current.lease) == (one.value, lease):
+            if current and (current.value, current.lease) == (saved.value, lease):
                 report.unchanged += 1
             elif not (target and target.doubt) and not self._can_attach(lease):
-                report.skip(one.key, Skip.LEASE_GONE)
-            elif report.admits(one.key, target, exists=current is not None, is_as_left=is_as_left):
-                self._planned[one.key] = current.mod_revision if current else 0
+                report.skip(saved.key, Skip.LEASE_GONE)
+            elif report.admits(
+                saved.key, target, exists=current is not None, is_as_left=is_as_left
+            ):
+                self._planned[saved.key] = current.mod_revision if current else 0
                 if current:
-                    report.plan_change(one.key, current.value, one.value)
+                    report.plan_change(saved.key, current.value, saved.value)
                 else:
-                    report.plan_addition(one.key)
-            if one.key in self._planned and is_terminating(one.value):
-                report.note_terminating(one.key, found.marks.get(one.key, one.mod_revision))
+                    report.plan_addition(saved.key)
+            if saved.key in self._planned and is_terminating(saved.value):
+                report.note_terminating(saved.key, found.marks.get(saved.key, saved.mod_revision))
 
     def write(self, wanted: Iterable[V3Key]) -> None:
         """Write the planned keys."""
-        changes = (self._change_of(one) for one in wanted if one.key in self._planned)
+        changes = (self._change_of(saved) for saved in wanted if saved.key in self._planned)
         for batch in batches(changes, self._limits):
             self._write_batch(batch)
 
@@ -108,7 +110,7 @@ class _Restore:
             try:
                 modified = try_batch(self._client, batch)
             except CallError as error:
-                if self._limits.shrink(error, len(batch), sum(one.size for one in batch)):
+                if self._limits.shrink(error, len(batch), sum(change.size for change in batch)):
                     half = len(batch) // 2
                     self._write_batch(batch[:half])
                     self._write_batch(batch[half:])
@@ -117,7 +119,10 @@ class _Restore:
                     batch = self._skip(batch, [batch[0].key], Skip.TOO_LARGE)
                 elif str(error) == LEASE_NOT_FOUND.text and (keys := self._find_unleased(batch)):
                     if self._drops_leases:
-                        batch = [one._replace(lease=0) if one.key in keys else one for one in batch]
+                        batch = [
+                            change._replace(lease=0) if change.key in keys else change
+                            for change in batch
+                        ]
                     else:
                         batch = self._skip(batch, keys, Skip.LEASE_GONE)
                 else:

@@ -38,17 +38,27 @@ def check(invocation: Invocation) -> int:
             raise ArgumentsError(
                 f"--accept takes {', '.join(Name)}, but not {go_value(min(wrong))}"
             )
-        found = merge_problems(_Survey(invocation).run())
+        all_problems = merge_problems(_Survey(invocation).run())
     except CtlError as error:
-        found = [Problem("usage", safe_text(str(error)), severity=UNKNOWN)]
-    problems = [one for one in found if one.name not in accepted or one.severity != WARNING]
+        all_problems = [Problem("usage", safe_text(str(error)), severity=UNKNOWN)]
+    problems = [
+        problem
+        for problem in all_problems
+        if problem.name not in accepted or problem.severity != WARNING
+    ]
     status = problems[0].severity if problems else "ok"
     if invocation.options.text("write-out") == "json":
-        print(to_json({"status": status, "problems": [one.to_json() for one in problems]}))
+        print(to_json({"status": status, "problems": [problem.to_json() for problem in problems]}))
     elif problems:
-        print(*(f"{one.severity.upper()}: {one.text} [{one.name}]" for one in problems), sep="\n")
+        print(
+            *(
+                f"{problem.severity.upper()}: {problem.text} [{problem.name}]"
+                for problem in problems
+            ),
+            sep="\n",
+        )
     else:
-        names = ", ".join(one.name for one in found)
+        names = ", ".join(problem.name for problem in all_problems)
         print("OK: the cluster needs no attention" + (names and f" (accepted: {names})"))
     return _EXIT_CODES[status]
 

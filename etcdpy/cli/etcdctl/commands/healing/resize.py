@@ -57,17 +57,17 @@ def _resize(client: Client, size: int, names: Sequence[str]) -> None:
 
 def _find_members(listed: Sequence[Member], names: Sequence[str]) -> dict[str, Member]:
     """Return the members with these names or IDs, by ID. Raises: ArgumentsError."""
-    found = {}
+    members_by_id = {}
     for name in names:
-        matches = [one for one in listed if name and name in (one.name, f"{one.ID:x}")]
+        matches = [member for member in listed if name and name in (member.name, f"{member.ID:x}")]
         if len(matches) > 1:
             raise ArgumentsError(f"several members are called {printable(name)}; give the ID")
         if matches:
-            found[f"{matches[0].ID:x}"] = matches[0]
+            members_by_id[f"{matches[0].ID:x}"] = matches[0]
         else:
             # An earlier run may have removed it. After a typo, the server finds too few names.
             print(f"etcdctl: skipping {printable(name)}, which is not a member", file=sys.stderr)
-    return found
+    return members_by_id
 
 
 def _set_size(client: Client, size: int, member_ids: list[str]) -> Sequence[str]:

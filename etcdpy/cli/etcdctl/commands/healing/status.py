@@ -89,7 +89,7 @@ def _fetch(invocation: Invocation) -> Document:
 
 def _explain_endpoints(invocation: Invocation) -> None:
     """Print the reasons of processes that serve only their probes, such as one without data."""
-    endpoints = [one.strip() for one in invocation.endpoints]
+    endpoints = [endpoint.strip() for endpoint in invocation.endpoints]
     security = invocation.security
     was_reached = invocation.client.was_reached
 
@@ -102,12 +102,14 @@ def _explain_endpoints(invocation: Invocation) -> None:
         return "", find_unready_reason(endpoint, tls, has_tls=has_tls)
 
     with ThreadPoolExecutor(len(endpoints)) as pool:
-        found = list(pool.map(explain, endpoints))
-    for endpoint, (_, reason) in zip(endpoints, found, strict=True):
+        explanations = list(pool.map(explain, endpoints))
+    for endpoint, (_, reason) in zip(endpoints, explanations, strict=True):
         if reason:
             print(safe_text(f"etcdctl: {endpoint} is not ready: {reason}"), file=sys.stderr)
-    reasons = [printed + reason for printed, reason in found]
-    has_remedy = any("etcdpy recover" in one or _CERTIFICATES_RUNBOOK in one for one in reasons)
+    reasons = [printed + reason for printed, reason in explanations]
+    has_remedy = any(
+        "etcdpy recover" in reason or _CERTIFICATES_RUNBOOK in reason for reason in reasons
+    )
     # Without a quorum, a restarted member serves no report, and no v3 password is accepted.
     if (was_reached or any(reasons)) and not has_remedy:
         print(_NO_QUORUM, file=sys.stderr)
@@ -118,7 +120,9 @@ def render(report: Document) -> Iterator[str]:
     members = sorted(rows_of(report, "members"), key=_name)
     voter_count = sum(not member.get("is_learner") for member in members)
     size = f"size {count_of(report, 'size')}" if report.get("size") else "no fixed size"
-    down_count = sum(one.get("state") == "down" and not one.get("is_learner") for one in members)
+    down_count = sum(
+        member.get("state") == "down" and not member.get("is_learner") for member in members
+    )
     down = f", {down_count} down" if down_count else ""
     yield f"Cluster {text_of(report, 'cluster_id')}: {size}, {voter_count} voting{down}"
     # Scripts find the table on the third line, so this one is empty if the level is not reported.
@@ -126,7 +130,11 @@ def render(report: Document) -> Iterator[str]:
     yield from lay_out(_COLUMNS, [_cells(member) for member in members], None)
     notes = [_describe_joiner(joiner) for joiner in rows_of(report, "joiners")]
     notes += (_describe_alarm(alarm, members) for alarm in rows_of(report, "alarms"))
-    builds = [f"{_name(one)}={text}" for one in members if (text := text_of(one, "package_build"))]
+    builds = [
+        f"{_name(member)}={text}"
+        for member in members
+        if (text := text_of(member, "package_build"))
+    ]
     # Scripts expect a healthy cluster's output to end with the table, and a row with its detail.
     if builds and is_terminal():
         notes.append(f"Package builds: {', '.join(builds)}")

@@ -16,13 +16,13 @@ Outcome = Document | Problem
 
 def find_problems(outcomes: Mapping[str, Outcome]) -> Iterator[Problem]:
     """Yield the problems that the endpoints' outcomes show."""
-    reports = {url: one for url, one in outcomes.items() if isinstance(one, dict)}
-    failures = [one for one in outcomes.values() if isinstance(one, Problem)]
+    reports = {url: outcome for url, outcome in outcomes.items() if isinstance(outcome, dict)}
+    failures = [outcome for outcome in outcomes.values() if isinstance(outcome, Problem)]
     if any(map(_has_leader, reports.values())):
-        failures = [one._replace(cause=without_recovery(one.cause)) for one in failures]
+        failures = [failure._replace(cause=without_recovery(failure.cause)) for failure in failures]
     clusters: list[list[str]] = []  # of endpoints, the best informed first
     for url in sorted(reports, key=lambda url: _knowledge(reports[url]), reverse=True):
-        if same := [one for one in clusters if _is_one_cluster(reports[one[0]], reports[url])]:
+        if same := [urls for urls in clusters if _is_one_cluster(reports[urls[0]], reports[url])]:
             same[0].append(url)
         else:
             clusters.append([url])
@@ -32,7 +32,7 @@ def find_problems(outcomes: Mapping[str, Outcome]) -> Iterator[Problem]:
         yield Problem(Name.SPLIT, cause, SPLIT_REMEDY, CRITICAL)
     elif clusters:
         yield from _read_problems(reports[clusters[0][0]])
-    elif rejections := [one for one in failures if one.severity == UNKNOWN]:
+    elif rejections := [failure for failure in failures if failure.severity == UNKNOWN]:
         failures = rejections  # a mere warning would suggest that the cluster has been seen
     elif failures:
         yield failures[0]._replace(cause="no endpoint serves", severity=CRITICAL)

@@ -22,9 +22,9 @@ class StateFile:
         self._keys = printable(keys)
         self._cluster = ""
         try:
-            found = json.loads(self._path.read_bytes())
-            self.revision, self._cluster = int(found["revision"]), str(found["cluster"])
-            saved_keys = found["keys"]
+            state = json.loads(self._path.read_bytes())
+            self.revision, self._cluster = int(state["revision"]), str(state["cluster"])
+            saved_keys = state["keys"]
         except FileNotFoundError:
             return
         except OSError as error:

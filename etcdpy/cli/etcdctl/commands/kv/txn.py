@@ -109,12 +109,12 @@ def _compare_of(line: str) -> Compare:
     name, bracket, rest = line.partition("(")
     if not bracket:
         raise CtlError(f"malformed comparison: {line}", BAD_INPUT)
-    found = _COMPARE.match(rest)
-    key, operator, operand = found.groups() if found else (None, None, None)
+    match = _COMPARE.match(rest)
+    key, operator, operand = match.groups() if match else (None, None, None)
     if key is None or operand is None:
         shown = go_quote(os.fsdecode(unquote(key))) if key else '""'
-        got = f'{name}({shown}) {operator or ""} ""'
-        raise CtlError(f"malformed comparison: {line}; got {got}", BAD_INPUT)
+        understood = f'{name}({shown}) {operator or ""} ""'
+        raise CtlError(f"malformed comparison: {line}; got {understood}", BAD_INPUT)
     if name not in _TARGETS:
         raise CtlError(f"malformed comparison: {line} (unknown target {name})", BAD_INPUT)
     if operator not in _RESULTS:

@@ -56,14 +56,16 @@ def _candidates(words: list[str]) -> Iterator[_Candidate]:
     except FlagError:
         return  # the word being completed is a flag's value
     if current.startswith("-"):
-        found = {f"--{flag.name}": flag.help for flag in flags}
+        descriptions = {f"--{flag.name}": flag.help for flag in flags}
     elif not command.handler:
-        found = {subcommand.last_word: subcommand.summary for subcommand in subcommands_of(command)}
+        descriptions = {
+            subcommand.last_word: subcommand.summary for subcommand in subcommands_of(command)
+        }
     else:
-        found = {}
+        descriptions = {}
         if not arguments and _TAKES_KEY.match(command.arguments):
             yield from map(_Candidate, _keys(command, options, current))
-    for word, text in sorted(found.items()):
+    for word, text in sorted(descriptions.items()):
         if word.startswith(current):
             yield _Candidate(word, text)
 

@@ -31,13 +31,13 @@ def help_on(invocation: Invocation) -> None:
     """Print the help of the command that the arguments name."""
     command = ROOT
     for word in invocation.arguments:
-        found = find_subcommand(command, word)
-        if found is None:
+        subcommand = find_subcommand(command, word)
+        if subcommand is None:
             topics = " ".join(f"`{word}`" for word in invocation.arguments)
             print(f"Unknown help topic [{topics}]", file=sys.stderr)
             command = ROOT
             break
-        command = found
+        command = subcommand
     show(command)
 
 

@@ -80,12 +80,12 @@ def copy(
     with (
         _running(data_dir, wal_dir)
         if is_running
-        else stopped(data_dir, wal_dir, timeout_s) as found
+        else stopped(data_dir, wal_dir, timeout_s) as source
     ):
-        if target.exists() and not all(is_housekeeping(one.name) for one in target.iterdir()):
+        if target.exists() and not all(is_housekeeping(path.name) for path in target.iterdir()):
             raise CtlError(f"{target} is not empty")
         wal_path = backup_wal_dir and normpath(backup_wal_dir)
-        copy_store(found, normpath(backup_dir), wal_path, OsFiles())
+        copy_store(source, normpath(backup_dir), wal_path, OsFiles())
 
 
 def copy_store(source: DataDir, path: str, wal_dir: str = "", files: Files | None = None) -> None:
@@ -120,7 +120,7 @@ def defragment(data_dir: str, timeout_s: float | None = 0.0) -> None:
     _require_etcdpy(data_dir)
     # The command has no --wal-dir, so a directory whose log is elsewhere cannot be opened.
     logs = (Path(data_dir, name) for name in (LOG_NAME, LEGACY_WAL_NAME))
-    has_log = any(SEGMENT.fullmatch(one.name) for log in logs for one in log.glob("*"))
+    has_log = any(SEGMENT.fullmatch(path.name) for log in logs for path in log.glob("*"))
     with stopped(data_dir, "", timeout_s) if has_log else nullcontext():
         print(f"Nothing to defragment in {data_dir}: etcdpy reclaims compacted space by itself")
 
@@ -150,11 +150,11 @@ def stopped(path: str, wal_path: str, timeout_s: float | None) -> Iterator[DataD
     _require_etcdpy(path)
     files = ReadOnlyFiles()
     try:
-        found = _open(files, path, wal_path, timeout_s)
+        data_dir = _open(files, path, wal_path, timeout_s)
         try:
-            yield found
+            yield data_dir
         finally:
-            found.close()
+            data_dir.close()
     except (ConfigError, FatalError) as error:
         raise CtlError(str(error)) from error
     if any(map(exists, files.missing_locks)):
@@ -179,12 +179,12 @@ def _running(path: str, wal_path: str) -> Iterator[DataDir]:
         for _ in attempts(_FREEZE_TIMEOUT_S):
             with (
                 FrozenFiles() as files,
-                closing(DataDir.open(files, path, wal_path, is_read_only=True)) as found,
+                closing(DataDir.open(files, path, wal_path, is_read_only=True)) as data_dir,
             ):
                 with fatal_on_os_error("read", path):
-                    is_frozen = files.freeze(found)
+                    is_frozen = files.freeze(data_dir)
                 if is_frozen:
-                    yield found
+                    yield data_dir
                     return
     except (ConfigError, FatalError) as error:
         raise CtlError(str(error)) from error

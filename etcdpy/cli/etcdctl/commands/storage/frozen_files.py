@@ -81,7 +81,7 @@ class FrozenFiles(ReadOnlyFiles):
         """List a directory."""
         if not self._is_frozen:
             return super().list_names(path)
-        return [basename(one) for one in self._handles if dirname(one) == path]
+        return [basename(file_path) for file_path in self._handles if dirname(file_path) == path]
 
     def open(self, path: str) -> int:
         """Open a file for reading."""

@@ -130,23 +130,23 @@ def show_status(invocation: Invocation) -> None:
         lock = shared_lock(name, invocation.options)
     try:
         with lock:
-            found = _read_status(Path(name))
+            status = _read_status(Path(name))
     except OSError as error:
         raise CtlError(f"stat {name}: {reason_of(error)}") from None
     except ValueError as error:
         raise CtlError(f"{name}: {error}") from None
-    row = (f"{found.hash:x}", str(found.revision), str(found.keys), size_text(found.size))
+    row = (f"{status.hash:x}", str(status.revision), str(status.keys), size_text(status.size))
     names = ("Hash", "Revision", "Keys", "Size")
-    fields = [f'"{name}" : {value}' for name, value in zip(names, found, strict=False)]
+    fields = [f'"{name}" : {value}' for name, value in zip(names, status, strict=False)]
     json: dict[str, object] = {
-        "hash": found.hash,
-        "revision": found.revision,
-        "totalKey": found.keys,
-        "totalSize": found.size,
+        "hash": status.hash,
+        "revision": status.revision,
+        "totalKey": status.keys,
+        "totalSize": status.size,
     }
-    if found.version:
-        fields.append(f'"Version" : {found.version}')
-        json["version"] = found.version
+    if status.version:
+        fields.append(f'"Version" : {status.version}')
+        json["version"] = status.version
     output.show(
         None,
         [", ".join(row).encode()],

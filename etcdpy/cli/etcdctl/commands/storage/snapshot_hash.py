@@ -47,20 +47,20 @@ def hashkv(invocation: Invocation) -> None:
         raise ArgumentsError(f"--rev must not be negative, got {revision}")
     try:
         with shared_lock(name, invocation.options):
-            found = hash_file(Path(name), revision)
+            checksum = hash_file(Path(name), revision)
     except OSError as error:
         raise CtlError(f"open {name}: {reason_of(error)}") from None
     except V3Error as error:
         raise CtlError(error.kind.text.removeprefix("etcdserver: ")) from None
     except INVALID_SNAPSHOT_ERRORS as error:
         raise CtlError(f"{name}: {error}") from None
-    row = [str(number) for number in found]
+    row = [str(number) for number in checksum]
     output.show(
         None,
         [", ".join(row).encode()],
         (f'"{name}" : {value}'.encode() for name, value in zip(_NAMES, row, strict=True)),
         table([name.upper() for name in _NAMES], [row]),
-        json=dict(zip(_JSON_NAMES, found, strict=True)),
+        json=dict(zip(_JSON_NAMES, checksum, strict=True)),
     )
 
 

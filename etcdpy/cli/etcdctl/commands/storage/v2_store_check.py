@@ -39,13 +39,15 @@ def check(invocation: Invocation) -> None:
     wal_path = options.text("wal-dir")
     with stopped(path, wal_path, lock_timeout_s(options)) as data_dir:
         tree = _load(data_dir)
-    found = [
+    custom_kinds = [
         kind
         for kind, directory in _DIRECTORIES.items()
         if (node := tree.find_node(directory)) is not None and node.children
     ]
-    if found:
-        raise CtlError(f"detected custom content in v2store\nIt holds v2 {', '.join(found)}.")
+    if custom_kinds:
+        raise CtlError(
+            f"detected custom content in v2store\nIt holds v2 {', '.join(custom_kinds)}."
+        )
     print("No custom content found in v2store.")
 
 
@@ -55,8 +57,8 @@ def _load(data_dir: DataDir) -> Tree:
     snapshots = Snapshots(files, data_dir.snapshots_path, data_dir.store_id)
     segments = scan(files, data_dir.wal_path, data_dir.store_id).segments
     # A copy of the directory may have omitted an empty subdirectory.
-    found = snapshots.listing().snapshots if isdir(data_dir.snapshots_path) else []
-    choice = choose(snapshots, found, segments, memory_bytes=0)
+    snapshot_files = snapshots.listing().snapshots if isdir(data_dir.snapshots_path) else []
+    choice = choose(snapshots, snapshot_files, segments, memory_bytes=0)
     tree = _restore(data_dir, choice)
     # Read the whole log. The commit index on disk can lag, because it is only written along with
     # later entries.

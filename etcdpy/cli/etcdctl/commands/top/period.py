@@ -40,7 +40,9 @@ def read_limits(invocation: Invocation) -> tuple[int, int]:
     until = options.text("until")
     since_ms = _parse("since", options.text("since"), now_ms)
     until_ms = 0 if until in ("", "now") else _parse("until", until, now_ms)
-    first_ms, last_ms = (each if each > 0 else now_ms + each for each in (since_ms, until_ms))
+    first_ms, last_ms = (
+        limit_ms if limit_ms > 0 else now_ms + limit_ms for limit_ms in (since_ms, until_ms)
+    )
     if first_ms >= last_ms:
         raise ArgumentsError(f"--since must be before {'--until' if until_ms else 'now'}")
     return since_ms, until_ms
@@ -67,7 +69,9 @@ def render(report: Document, sort: str) -> list[str]:
     """Return the lines of a report that has a `period`."""
     period = report["period"]
     deletions = rows_of(report, "deletions")
-    names = {text_of(each, "id"): text_of(each, "name") for each in rows_of(report, "members")}
+    names = {
+        text_of(member, "id"): text_of(member, "name") for member in rows_of(report, "members")
+    }
     lines = [
         f"From {_time(period, 'since_ms')} to {_time(period, 'until_ms')}; "
         f"rates are averages over {count_of(report, 'window_s')} s"
@@ -80,7 +84,7 @@ def render(report: Document, sort: str) -> list[str]:
     if not deletions:
         return [*lines, "No large deletions were recorded."]
     lines += lay_out(_COLUMNS, [_cells(deletion) for deletion in deletions], None)
-    if any(each.get("count") and not each.get("first") for each in deletions):
+    if any(deletion.get("count") and not deletion.get("first") for deletion in deletions):
         lines.append("A member of an older release omits some revisions; see etcdpy backup log.")
     if (find_number(report, "deletions_count") or 0) > len(deletions):
         total = count_of(report, "deletions_count")
