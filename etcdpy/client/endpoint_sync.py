@@ -88,7 +88,7 @@ def usable_urls(members: Iterable[Member], given: Sequence[Endpoint]) -> list[st
     A client that used only TLS never gets a URL without it, nor the other way round. A member with
     the default of `localhost` is reachable only for a client on its own machine.
     """
-    kinds = {one.is_tls for one in given}
+    kinds = {endpoint.is_tls for endpoint in given}
     may_be_local = any(map(_is_local, given))
     urls = []
     for url in (url for member in members if not member.is_learner for url in member.client_urls):

@@ -25,27 +25,27 @@ def arguments_from_env(options: Mapping[str, Any]) -> dict[str, Any]:
     for name, argument in _UNSUPPORTED.items():
         if _get(name) and argument not in options:
             raise ValueError(f"ETCDCTL_{name} is not supported; unset it, or pass {argument}=")
-    found: dict[str, Any] = {}
+    arguments: dict[str, Any] = {}
     if "endpoints" not in options:
-        found["endpoints"] = _endpoints()
+        arguments["endpoints"] = _endpoints()
     if "ssl_context" not in options:
         if _boolean("INSECURE_SKIP_TLS_VERIFY", default=False):
             raise ValueError(
                 "ETCDCTL_INSECURE_SKIP_TLS_VERIFY is not supported; unset it, or pass ssl_context="
             )
-        found |= {argument: _get(name) or None for argument, name in _FILES.items()}
+        arguments |= {argument: _get(name) or None for argument, name in _FILES.items()}
     if "user" not in options and (user := _get("USER")):
         password = _get("PASSWORD")
         if not password:
             user, _, password = user.partition(":")
         if not password and "password" not in options:
             raise ValueError("ETCDCTL_USER has no password; set ETCDCTL_PASSWORD")
-        found |= {"user": user, "password": password}
+        arguments |= {"user": user, "password": password}
     elif options.get("user") is not None:
-        found["password"] = _get("PASSWORD") or None
+        arguments["password"] = _get("PASSWORD") or None
     if "timeout" not in options and (timeout := _get("COMMAND_TIMEOUT")):
-        found["timeout"] = _seconds(timeout)
-    return found | dict(options)
+        arguments["timeout"] = _seconds(timeout)
+    return arguments | dict(options)
 
 
 def _get(name: str) -> str:
@@ -58,8 +58,8 @@ def _endpoints() -> list[str]:
     default_scheme = "" if _boolean("INSECURE_TRANSPORT", default=True) else "https://"
     endpoints = []
     for text, endpoint in usable_endpoints(texts).items():
-        scheme, found, _ = text.partition("://")
-        prefix = scheme + found if found else default_scheme
+        scheme, separator, _ = text.partition("://")
+        prefix = scheme + separator if separator else default_scheme
         # In a URL, the sign before an IPv6 zone is escaped.
         address = endpoint.authority.replace("%", "%25") if prefix else endpoint.authority
         endpoints.append(prefix + address if endpoint.port else text)

@@ -66,7 +66,7 @@ class _Sorter:
         if not is_last:
             return []
         kvs, self._kvs = self._kvs, []
-        return [replace(one, value=b"") for one in kvs] if self._drops_values else kvs
+        return [replace(kv, value=b"") for kv in kvs] if self._drops_values else kvs
 
 
 class PagedRead:

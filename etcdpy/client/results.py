@@ -83,7 +83,9 @@ class TxnResult:
     @property
     def kvs(self) -> tuple[KeyValue, ...]:
         """The pairs that all `Get` operations have read, in the order of the operations."""
-        reads = (one for one in self.responses if isinstance(one, (GetResult, TxnResult)))
+        reads = (
+            response for response in self.responses if isinstance(response, (GetResult, TxnResult))
+        )
         return tuple(kv for read in reads for kv in read.kvs)
 
     def __bool__(self) -> bool:
@@ -190,7 +192,10 @@ def decode_txn(data: bytes, outer_revision: int = 0) -> TxnResult:
     return TxnResult(
         bool(fields.get(numbers.TXN_RESPONSE_SUCCEEDED)),
         revision,
-        tuple(_decode_operation(one, revision) for one in fields[numbers.TXN_RESPONSE_RESPONSES]),
+        tuple(
+            _decode_operation(response, revision)
+            for response in fields[numbers.TXN_RESPONSE_RESPONSES]
+        ),
     )
 
 

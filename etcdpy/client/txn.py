@@ -47,10 +47,10 @@ class Compare:
         )
 
     def __repr__(self) -> str:
-        one = self._message
-        operand = one.operand if one.target == TARGET_VALUE else one.number
-        keys = _describe("Key", (one.key, one.range_end))
-        return f"{keys}.{_TARGET_NAMES[one.target]} {_SYMBOLS[one.result]} {operand!r}"
+        message = self._message
+        operand = message.operand if message.target == TARGET_VALUE else message.number
+        keys = _describe("Key", (message.key, message.range_end))
+        return f"{keys}.{_TARGET_NAMES[message.target]} {_SYMBOLS[message.result]} {operand!r}"
 
 
 class KeyField(Generic[T]):
@@ -260,10 +260,14 @@ def txn(compare: object = (), success: object = (), failure: object = ()) -> Cal
 def _txn_request(compare: object, success: object, failure: object) -> messages.TxnRequest:
     request = messages.TxnRequest()
     comparisons = _items(compare, "compare", Compare, 'comparisons such as Key("a").value == "1"')
-    request.compare = [one._message for one in comparisons]
+    request.compare = [comparison._message for comparison in comparisons]
     expected = "Get, Put, Delete or Txn operations"
-    request.success = [one._request for one in _items(success, "success", Operation, expected)]
-    request.failure = [one._request for one in _items(failure, "failure", Operation, expected)]
+    request.success = [
+        operation._request for operation in _items(success, "success", Operation, expected)
+    ]
+    request.failure = [
+        operation._request for operation in _items(failure, "failure", Operation, expected)
+    ]
     return request
 
 
@@ -301,7 +305,7 @@ def _describe_request(request: V3Request | None) -> str:
             ", ".join(map(_describe_request, branch))
             for branch in (request.success, request.failure)
         )
-        compare = [Compare(one) for one in request.compare]
+        compare = [Compare(message) for message in request.compare]
         return f"Txn(compare={compare}, success=[{success}], failure=[{failure}])"
     assert isinstance(request, KeyRangeRequest)
     name = "Get" if isinstance(request, requests.RangeRequest) else "Delete"

@@ -226,7 +226,7 @@ class ViewUpdater:
                 if not read.should_retry(error):
                     raise
             self._check_open()
-            kvs.update((one.key, one) for one in read.kvs)
+            kvs.update((kv.key, kv) for kv in read.kvs)
             read.kvs.clear()
         return kvs, read.revision
 

@@ -133,9 +133,15 @@ def get_role(role: str) -> Call[Role]:
     """Read a role."""
 
     def decode(data: bytes) -> Role:
-        found = auth.AuthRoleGetResponse.read(data).perm
+        permissions = auth.AuthRoleGetResponse.read(data).perm
         return Role(
-            role, tuple(Permission(_ACCESS[p.permType], p.key, p.range_end or None) for p in found)
+            role,
+            tuple(
+                Permission(
+                    _ACCESS[permission.permType], permission.key, permission.range_end or None
+                )
+                for permission in permissions
+            ),
         )
 
     request = auth.AuthRoleGetRequest(role=_to_text(role, "role"))

@@ -66,20 +66,20 @@ def status() -> Call[MemberStatus]:
     """Read a member's status."""
 
     def decode(data: bytes) -> MemberStatus:
-        found = maintenance.StatusResponse.read(data)
+        response = maintenance.StatusResponse.read(data)
         return MemberStatus(
-            member_id=found.header.member_id,
-            cluster_id=found.header.cluster_id,
-            leader_id=found.leader or None,
-            version=found.version,
-            revision=found.header.revision,
-            db_size=found.dbSize,
-            db_size_in_use=found.dbSizeInUse,
-            raft_term=found.raftTerm,
-            raft_index=found.raftIndex,
-            raft_applied_index=found.raftAppliedIndex,
-            is_learner=found.isLearner,
-            errors=tuple(found.errors),
+            member_id=response.header.member_id,
+            cluster_id=response.header.cluster_id,
+            leader_id=response.leader or None,
+            version=response.version,
+            revision=response.header.revision,
+            db_size=response.dbSize,
+            db_size_in_use=response.dbSizeInUse,
+            raft_term=response.raftTerm,
+            raft_index=response.raftIndex,
+            raft_applied_index=response.raftAppliedIndex,
+            is_learner=response.isLearner,
+            errors=tuple(response.errors),
         )
 
     return Call(_SERVICE + "Status", b"", decode)
@@ -100,10 +100,10 @@ def hash_kv(revision: int | None) -> Call[HashResult]:
     wanted = to_positive(revision, "revision")
 
     def decode(data: bytes) -> HashResult:
-        found = maintenance.HashKVResponse.read(data)
-        compacted = found.compact_revision if found.compact_revision > 0 else None
+        response = maintenance.HashKVResponse.read(data)
+        compacted = response.compact_revision if response.compact_revision > 0 else None
         return HashResult(
-            found.hash, found.hash_revision or wanted or found.header.revision, compacted
+            response.hash, response.hash_revision or wanted or response.header.revision, compacted
         )
 
     return Call(_SERVICE + "HashKV", maintenance.HashKVRequest(revision=wanted).encode(), decode)
@@ -117,11 +117,11 @@ async def disarm(runtime: Runtime, alarm: Alarm | None, timeout: float | None) -
         raise ValueError(f"an alarm's kind is 'NOSPACE' or 'CORRUPT', got {alarm.kind!r}")
     end_s = monotonic() + runtime.resolve_timeout_s(timeout)
     ended = []
-    for one in await runtime.run(alarms(), timeout) if alarm is None else [alarm]:
+    for active_alarm in await runtime.run(alarms(), timeout) if alarm is None else [alarm]:
         request = maintenance.AlarmRequest(
             action=_ALARM_ACTIONS.index("DEACTIVATE"),
-            memberID=to_member_id(one.member_id),
-            alarm=_ALARM_KINDS.index(one.kind),
+            memberID=to_member_id(active_alarm.member_id),
+            alarm=_ALARM_KINDS.index(active_alarm.kind),
         )
         call = Call(_SERVICE + "Alarm", request.encode(), _decode_alarms)
         ended += await runtime.run(call, _left_s(end_s))
@@ -135,13 +135,13 @@ async def move_leader(runtime: Runtime, member: int | Member, timeout: float | N
     reasons = []
     for endpoint in list(runtime.balancer.endpoints):
         try:
-            found = await run_at(
+            member_status = await run_at(
                 runtime, endpoint, status(), min(RESPONSE_TIMEOUT_S, _left_s(end_s))
             )
         except (UnavailableError, DeadlineExceededError):
             reasons.append(f"{endpoint} does not respond")
             continue
-        if found.is_leader:
+        if member_status.is_leader:
             call = Call(_SERVICE + "MoveLeader", request.encode(), lambda _: None)
             await run_at(runtime, endpoint, call, _left_s(end_s))
             return
@@ -156,5 +156,7 @@ def _left_s(end_s: float) -> float:
 
 def _decode_alarms(data: bytes) -> list[Alarm]:
     kinds = dict(enumerate(_ALARM_KINDS))
-    found = maintenance.AlarmResponse.read(data).alarms
-    return [Alarm(one.memberID, kinds.get(one.alarm, str(one.alarm))) for one in found]
+    active_alarms = maintenance.AlarmResponse.read(data).alarms
+    return [
+        Alarm(alarm.memberID, kinds.get(alarm.alarm, str(alarm.alarm))) for alarm in active_alarms
+    ]

@@ -76,7 +76,7 @@ class Callbacks:
 
     def _collect(self) -> None:
         """Queue the callbacks of lost leases, and note when to check again."""
-        for lease in [one for one in list(self._waiting) if one.is_lost]:
+        for lease in [lease for lease in list(self._waiting) if lease.is_lost]:
             self._due.append(self._waiting.pop(lease))
         self._wakes_s = min((lease.expires_s for lease in self._waiting), default=math.inf)
 

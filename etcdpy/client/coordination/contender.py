@@ -215,7 +215,7 @@ class Contender:
 
     def enter_block(self, generator: FrameType | None = None) -> None:
         """Note that the caller has entered the `with` block of an election."""
-        _blocks.set((*(one for one in _blocks.get() if one.is_open), _Block(self, generator)))
+        _blocks.set((*(block for block in _blocks.get() if block.is_open), _Block(self, generator)))
 
     async def resign_on_exit(
         self, error: BaseException | None, generator: FrameType | None = None
@@ -233,7 +233,7 @@ class Contender:
         if block is not None:
             block.is_open = False
             block.generator = None
-            _blocks.set(tuple(one for one in _blocks.get() if one.is_open))
+            _blocks.set(tuple(entered for entered in _blocks.get() if entered.is_open))
         await self._exit(self.resign(None, block), error)
 
     async def release_on_exit(self, error: BaseException | None) -> None:
@@ -303,7 +303,7 @@ class Contender:
     def _identify(self) -> _Caller:
         callers = _callers.get()
         runner = self._runtime.current()
-        if (caller := next((one for one in callers if one.runner() is runner), None)) is None:
+        if (caller := next((known for known in callers if known.runner() is runner), None)) is None:
             _callers.set((*callers[-1:], caller := _Caller(ref(runner))))
         return caller
 
@@ -316,7 +316,7 @@ class Contender:
 
     def _find_block(self) -> _Block | None:
         blocks = reversed(_blocks.get())
-        return next((one for one in blocks if one.contender is self and one.is_open), None)
+        return next((block for block in blocks if block.contender is self and block.is_open), None)
 
     async def _contend(
         self, facade: object, value: bytes, end_s: float, timeout_s: float | None

@@ -49,7 +49,7 @@ def confirm(ticket: Ticket) -> Call[int | None]:
 
     def decode(data: bytes) -> int | None:
         response = RangeResponse.read(data)
-        exists = any(one.create_revision == ticket.revision for one in response.kvs)
+        exists = any(kv.create_revision == ticket.revision for kv in response.kvs)
         return response.header.revision if exists else None
 
     return Call("/etcdserverpb.KV/Range", RangeRequest(ticket.key).encode(), decode)
@@ -152,7 +152,7 @@ class HeldKeys:
     async def _read_due(self, keys: dict[bytes, _Held]) -> None:
         """Read the keys that are due, and stop at the first failure."""
         now_s = monotonic()
-        for held in [one for one in keys.values() if one.read_s <= now_s]:
+        for held in [held for held in keys.values() if held.read_s <= now_s]:
             if held.lease.is_lost:
                 continue
             try:

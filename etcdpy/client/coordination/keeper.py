@@ -238,8 +238,8 @@ class Keeper:
             with suppress(Error):
                 # The key may have been deleted so recently that the watch has not reported it.
                 if lease in waiting and lease in tickets:
-                    found = await self.runtime.run(confirm(tickets[lease]), left_until(end_s))
-                    if found is None and not lease.is_revoked:
+                    revision = await self.runtime.run(confirm(tickets[lease]), left_until(end_s))
+                    if revision is None and not lease.is_revoked:
                         self._callbacks.submit(waiting[lease])
                 await self.revoke(lease, left_until(end_s))
         end_s = monotonic() + _CLEANUP_TIMEOUT_S
@@ -304,7 +304,7 @@ class Keeper:
     def _find_due(self, now_s: float) -> list[LeaseState]:
         """Return the next batch, with rejected leases last, and note when to look again."""
         with self._locked():
-            for lease in [one for one in self._renewed if one.is_lost]:
+            for lease in [lease for lease in self._renewed if lease.is_lost]:
                 self._renewed.discard(lease)
                 self.lose(lease)  # after a system suspend, its waiters would wake up too late
             self._renewer_wakes_s = min(

@@ -140,10 +140,10 @@ def time_to_live(lease_id: int, *, keys: bool) -> Call[LeaseInfo | None]:
     """Look a lease up. The result is None if it does not exist."""
 
     def decode(data: bytes) -> LeaseInfo | None:
-        found = LeaseTimeToLiveResponse.read(data)
-        if found.TTL < 0:
+        response = LeaseTimeToLiveResponse.read(data)
+        if response.TTL < 0:
             return None
-        return LeaseInfo(lease_id, found.TTL, found.grantedTTL, tuple(sorted(found.keys)))
+        return LeaseInfo(lease_id, response.TTL, response.grantedTTL, tuple(sorted(response.keys)))
 
     request = LeaseTimeToLiveRequest(ID=lease_id, keys=keys).encode()
     return Call(_SERVICE + "LeaseTimeToLive", request, decode)

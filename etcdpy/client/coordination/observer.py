@@ -92,7 +92,7 @@ class Observer:
         (key, end) = self._range
         request = RangeRequest(key, end).encode()
         response = await runtime.run(Call(RANGE_PATH, request, messages.RangeResponse.read))
-        self._candidates = {one.key: _public(one) for one in response.kvs}
+        self._candidates = {kv.key: _public(kv) for kv in response.kvs}
         self._note_leader()
         self._changes = runtime.new_watch_stream()
         options = WatchCreateRequest(key=key, range_end=end).encode()
@@ -108,7 +108,7 @@ class Observer:
             self._note_leader()
 
     def _note_leader(self) -> None:
-        leader = min(self._candidates.values(), key=lambda one: one.create_revision, default=None)
+        leader = min(self._candidates.values(), key=lambda kv: kv.create_revision, default=None)
         if self._last != (leader,):
             self._last = (leader,)
             self._unread.append(leader)

@@ -102,7 +102,7 @@ class Attempt:
         if (foreign := self._find_foreign(oldest.kvs)) is not None:
             return f"is not acquired {after}: {describe_foreign(foreign)}"
         own = contention.key_of(self._name, self._lease.id)
-        keys = [one.key for one in oldest.kvs]
+        keys = [kv.key for kv in oldest.kvs]
         if not keys or own in keys:
             return f"was not acquired within {timeout_s:g} s"
         if self._count == 1:
@@ -123,7 +123,7 @@ class Attempt:
     async def _wait_for_deletion(self, ticket: Ticket, turn: Turn, end_s: float) -> None:
         """Wait until the own key or one of those just ahead is deleted, and at most for one TTL."""
         until_s = min(end_s, self._lease.expires_s)
-        keys = {ticket.key, *(one.key for one in turn.ahead)}
+        keys = {ticket.key, *(kv.key for kv in turn.ahead)}
         # A semaphore can have too many holders for a watch on each.
         spans = [(key, b"") for key in keys]
         if self._count > 1:
@@ -136,15 +136,15 @@ class Attempt:
                 changes.add(WatchCreateRequest(key=key, range_end=end).encode(), turn.revision)
             try:
                 while events := await next_events(self._keeper, changes, until_s):
-                    if any(one.type == EVENT_DELETE and one.kv.key in keys for one in events):
+                    if any(event.type == EVENT_DELETE and event.kv.key in keys for event in events):
                         return
             except RequestError:
                 self.check_alive()  # the end of the lease interrupts the watch
                 raise
 
     def _find_foreign(self, kvs: Iterable[KeyValue]) -> bytes | None:
-        foreign = (one for one in kvs if one.key != contention.key_of(self._name, one.lease))
-        return next((one.key for one in foreign), None)
+        foreign = (kv for kv in kvs if kv.key != contention.key_of(self._name, kv.lease))
+        return next((kv.key for kv in foreign), None)
 
     def _report_foreign(self, kvs: Iterable[KeyValue]) -> None:
         if (key := self._find_foreign(kvs)) is not None:

@@ -231,7 +231,7 @@ class AsyncChannel:
                 await sleep(wait_s or 0.0)
                 continue
             await asyncio.wait(checks, timeout=wait_s, return_when=asyncio.FIRST_COMPLETED)
-            for check in [one for one in checks if one.done()]:
+            for check in [check for check in checks if check.done()]:
                 endpoint = checks.pop(check)
                 if check.cancelled():
                     # Unless the channel is closed, the host program has cancelled its tasks.

@@ -137,10 +137,10 @@ class AsyncSession:
         protocol = self._find(credentials, loop.time()) if has_time else None
         while True:
             if protocol is None:
-                found = await self._prepare(credentials, deadline_s)
-                if isinstance(found, Status):
-                    return retry.give_up(found, channel.cause)
-                protocol = found
+                protocol_or_error = await self._prepare(credentials, deadline_s)
+                if isinstance(protocol_or_error, Status):
+                    return retry.give_up(protocol_or_error, channel.cause)
+                protocol = protocol_or_error
                 timeout_s = None if deadline_s is None else deadline_s - monotonic()
             endpoint = channel.balancer.current
             metadata = retry.metadata_for(endpoint)
@@ -165,12 +165,12 @@ class AsyncSession:
         Right after this returns, `balancer.current` is the stream's endpoint.
         """
         ready = self._find(self.credentials, self._bind().time())
-        found = ready or await self._prepare(self.credentials, deadline_s)
-        if isinstance(found, Status):
-            return Stream(None, ClientCall.failed(found))
-        call = found.connection.begin(path, (*self.credentials.metadata, *metadata))
-        found.flush()
-        return Stream(found, call)
+        protocol = ready or await self._prepare(self.credentials, deadline_s)
+        if isinstance(protocol, Status):
+            return Stream(None, ClientCall.failed(protocol))
+        call = protocol.connection.begin(path, (*self.credentials.metadata, *metadata))
+        protocol.flush()
+        return Stream(protocol, call)
 
     async def sleep_until(self, end_s: float | None) -> None:
         """Wait until `end_s`, or until the session is closed."""
@@ -235,8 +235,10 @@ class AsyncSession:
         """Wait for a connection to the current endpoint, and for a token if one is needed."""
         if error := self._closing.find(deadline_s):
             return error
-        found = await self._closing.wait_for(self._connect(credentials, deadline_s), deadline_s)
-        return CLOSED if self._closing.is_set else found
+        protocol_or_error = await self._closing.wait_for(
+            self._connect(credentials, deadline_s), deadline_s
+        )
+        return CLOSED if self._closing.is_set else protocol_or_error
 
     async def _connect(
         self, credentials: Credentials | None, deadline_s: float | None

@@ -281,7 +281,7 @@ class BlockingChannel:
         return conn
 
     def _forget_closed(self) -> None:
-        for conn in [one for one in self._conns if one.failure is not None]:
+        for conn in [conn for conn in self._conns if conn.failure is not None]:
             del self._conns[conn]
             if self.options.keepalive is not None:
                 self.options = self.options._replace(

@@ -66,7 +66,7 @@ def read_enqueued(name: bytes, lease_id: int, response: TxnResponse) -> tuple[Ti
     existing = response.responses[0].response_range
     revision = existing.kvs[0].create_revision if existing else response.header.revision
     key = key_of(name, lease_id)
-    return Ticket(key, revision), any(one.key == key for one in read_oldest(response))
+    return Ticket(key, revision), any(kv.key == key for kv in read_oldest(response))
 
 
 def read_oldest(response: TxnResponse) -> Sequence[KeyValue]:
@@ -90,8 +90,8 @@ def turn_request(name: bytes, ticket: Ticket, count: int = 1) -> bytes:
 
 def read_turn(response: TxnResponse) -> Turn:
     """Return the contender's position from the response to `turn_request`."""
-    found = response.responses[0].response_range if response.succeeded else None
-    return Turn(response.header.revision, response.succeeded, found.kvs if found else ())
+    ahead = response.responses[0].response_range if response.succeeded else None
+    return Turn(response.header.revision, response.succeeded, ahead.kvs if ahead else ())
 
 
 def quoted(key: bytes) -> str:

@@ -260,8 +260,8 @@ class ChannelPool:
             timeout_s = min(max(0.0, timeout_s), threading.TIMEOUT_MAX)
         try:
             with channels.lock:
-                if (found := self._borrow(channels)) is not None:
-                    return found
+                if (borrowed := self._borrow(channels)) is not None:
+                    return borrowed
                 channels.waiters.append(waiter)
             return waiter.get(timeout=timeout_s)
         except Empty:
