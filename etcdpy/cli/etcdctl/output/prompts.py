@@ -54,7 +54,8 @@ def was_typed() -> bool:
             if name not in _SUDO_NAMES:
                 break
             _, parent, _, _, _, foreground_group, *_ = rest.split()
-            is_leader, pid = int(foreground_group) == pid, int(parent)
+            is_leader = int(foreground_group) == pid
+            pid = int(parent)
     return is_leader
 
 

@@ -135,7 +135,9 @@ def _error_of(response: Response, path: str) -> CtlError:
     message = f"HTTP status {status}"
     with suppress(ValueError, LookupError, TypeError):
         body = json.loads(response.body)
-        message, code = printable(str(body["message"])), body["errorCode"]
+        server_message = printable(str(body["message"]))
+        code = body["errorCode"]
+        message = server_message  # only if the body has both fields
     if code in _MISSING_CODES:
         return CtlError(f"{printable(path)} does not exist in the v2 store", NOT_FOUND)
     if status == _UNAUTHORIZED:

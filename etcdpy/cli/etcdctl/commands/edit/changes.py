@@ -158,7 +158,8 @@ def try_batch(client: Client, batch: list[Change]) -> list[bytes]:
     request = TxnRequest()
     for change in batch:
         compare = Compare(change.key)
-        compare.target, compare.number = requests.TARGET_MOD, change.expected_revision
+        compare.target = requests.TARGET_MOD
+        compare.number = change.expected_revision
         request.compare.append(compare)
         request.success.append(_request_of(change))
         query = RangeRequest(change.key)

@@ -224,7 +224,8 @@ def _find_hint(text: str, line_number: int) -> str:
 def _tree_of(node: object, name: str, level: int) -> Tree:
     """Convert a YAML node. Raises: DocumentError."""
     line = node.start_mark.line + 1  # type: ignore[attr-defined]
-    tag, value = node.tag.removeprefix(_TAG), node.value  # type: ignore[attr-defined]
+    tag = node.tag.removeprefix(_TAG)  # type: ignore[attr-defined]
+    value = node.value  # type: ignore[attr-defined]
     if isinstance(node, yaml.ScalarNode):
         if tag == "binary":
             return _from_base64(value, name)

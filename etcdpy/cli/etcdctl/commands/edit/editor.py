@@ -49,7 +49,8 @@ def edit(invocation: Invocation) -> None:
 def _edit(client: Client, change: Change, path: Path) -> bool:
     """Run the editor on the file, store the result and return True. Raises: CtlError."""
     _run_editor(path)
-    old, new = change.value, path.read_bytes()
+    old = change.value
+    new = path.read_bytes()
     assert old is not None
     if not old.endswith(b"\n"):
         new = new.removesuffix(b"\n")  # editors add a final newline

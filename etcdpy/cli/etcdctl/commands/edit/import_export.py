@@ -224,7 +224,8 @@ def _differences(
     then: Iterator[KeyValue], now: Iterator[KeyValue], counts: ChangeCounts
 ) -> Iterator[Change]:
     """Yield the changes that turn `now` into `then`. Both are sorted by key."""
-    old, new = next(then, None), next(now, None)
+    old = next(then, None)
+    new = next(now, None)
     while old or new:
         if new is None or (old and old.key < new.key):
             assert old is not None
@@ -235,4 +236,5 @@ def _differences(
             new = next(now, None)
         else:
             yield from _change(new.key, old.value, new, counts)
-            old, new = next(then, None), next(now, None)
+            old = next(then, None)
+            new = next(now, None)

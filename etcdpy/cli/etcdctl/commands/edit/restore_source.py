@@ -42,7 +42,8 @@ def _span_of(options: Options, name: str) -> tuple[int, int] | None:
     if name not in options.given:
         return None
     if match := re.fullmatch(r"(\d{1,19})(?:\.\.(\d{1,19}))?", options.text(name), re.ASCII):
-        first, last = int(match[1]), int(match[2] or match[1])
+        first = int(match[1])
+        last = int(match[2] or match[1])
         if 1 < first <= last:
             return first, last
     raise ArgumentsError(f"--{name} must be a number above 1, or a range such as 1235..1274")

@@ -94,8 +94,9 @@ class _Survey:
         self._outcomes[url] = Problem("endpoint", safe_text(f"{url}: {reason}"), "", severity)
 
     def _ask(self, url: str, client: Client) -> None:
+        client.is_quiet = True
         # A login stalls without a quorum, and must leave time for the report.
-        client.is_quiet, client.timeout_s = True, self._invocation.timeout_s / 2
+        client.timeout_s = self._invocation.timeout_s / 2
         is_required = bool(self._invocation.options.text("v2-user"))
         source = ReportSource(client, self._v2_login, is_v2_required=is_required)
         count = 0

@@ -231,7 +231,8 @@ def is_serializable(options: Options) -> bool:
 
 def _revision_filter(options: Options, low_flag: str, high_flag: str) -> tuple[int, int]:
     """Return the lowest and the highest revision of a filter, 0 for none. Raises: CtlError."""
-    low, high = max(0, options.number(low_flag)), max(0, options.number(high_flag))
+    low = max(0, options.number(low_flag))
+    high = max(0, options.number(high_flag))
     if high and low > high:
         raise CtlError(f"--{low_flag}={low} is greater than --{high_flag}={high}", BAD_FEATURE)
     return low, high

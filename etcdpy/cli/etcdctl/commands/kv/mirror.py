@@ -154,7 +154,8 @@ class _Mirror:
         self._count += len(left)
         while left:
             request = TxnRequest()
-            request.success, left = list(left[: self._ops_max]), left[self._ops_max :]
+            request.success = list(left[: self._ops_max])
+            left = left[self._ops_max :]
             self._target.call("KV/Txn", request.encode(), TxnResponse)
 
     def _key(self, key: bytes) -> bytes:

@@ -23,7 +23,8 @@ class StateFile:
         self._cluster = ""
         try:
             state = json.loads(self._path.read_bytes())
-            self.revision, self._cluster = int(state["revision"]), str(state["cluster"])
+            self.revision = int(state["revision"])
+            self._cluster = str(state["cluster"])
             saved_keys = state["keys"]
         except FileNotFoundError:
             return

@@ -120,7 +120,8 @@ def _compare_of(line: str) -> Compare:
     if operator not in _RESULTS:
         raise CtlError(f"malformed comparison: {line} (unknown operator {operator})", BAD_INPUT)
     compare = Compare(unquote(key))
-    compare.target, compare.result = _TARGETS[name], _RESULTS[operator]
+    compare.target = _TARGETS[name]
+    compare.result = _RESULTS[operator]
     value = unquote(operand)
     if compare.target == requests.TARGET_VALUE:
         compare.operand = value

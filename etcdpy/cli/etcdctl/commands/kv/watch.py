@@ -56,7 +56,9 @@ class WatchArguments:
         if options.is_on("prefix"):
             if len(keys) > 1:
                 raise ArgumentsError("`range_end` and `--prefix` are mutually exclusive")
-            self._key, self._end = self._key or b"\0", prefix_end(self._key)
+            prefix = self._key
+            self._key = prefix or b"\0"
+            self._end = prefix_end(prefix)
 
     @property
     def keys(self) -> bytes:
