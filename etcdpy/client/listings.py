@@ -68,7 +68,8 @@ class Listing:
     __slots__ = ("_fill", "_read")
 
     def __init__(self, twin: AsyncListing, /) -> None:
-        self._read, self._fill = twin._read, twin._fill  # noqa: SLF001 - its own twin
+        self._read = twin._read  # noqa: SLF001 - its own twin
+        self._fill = twin._fill  # noqa: SLF001 - its own twin
         finish(self._fill())
 
     @property

@@ -163,4 +163,5 @@ class HeldKeys:
             if revision is None:
                 self._on_deleted(held.lease)
             else:
-                held.revision, held.read_s = revision, now_s + held.lease.timer.ttl_s / 3
+                held.revision = revision
+                held.read_s = now_s + held.lease.timer.ttl_s / 3

@@ -80,7 +80,8 @@ class AsyncWatcher:
 
     def _recover(self, status: Status) -> None:
         """Prepare to replace a lost stream. Raises: StreamError if the error is final."""
-        self._stream, now_s = None, monotonic()
+        now_s = monotonic()
+        self._stream = None
         pause_s = self._watches.retry_delay_s(self._endpoint, status, now_s, needs_leader=False)
         if pause_s is None or self._session.is_failing_fast:
             raise StreamError(status, self._session.cause)
@@ -122,6 +123,7 @@ class AsyncWatcher:
         session = self._session
         await session.sleep_until(self._reopen_s)
         stream = await session.open(WATCH_PATH, metadata=(REQUIRE_LEADER,))
-        self._stream, self._endpoint = stream, session.balancer.current
+        self._stream = stream
+        self._endpoint = session.balancer.current
         for request in self._watches.resume():
             stream.send(request)

@@ -261,7 +261,8 @@ class BlockingChannel:
                     self.cause = ""
                     self.balancer.select(endpoint, monotonic())
                     return None
-                self._failure, self.cause = status or self._failure, conn.cause
+                self._failure = status or self._failure
+                self.cause = conn.cause
                 schedule.on_failure(endpoint, monotonic())
                 if not conn.connection.has_calls:
                     conn.close()

@@ -79,7 +79,11 @@ class PooledChannel(BlockingChannel):
     def leave_parent(self) -> None:
         """After a fork, close the inherited descriptors without reading or writing them."""
         if self._pid != os.getpid():
-            self._pid, self._lock, self._users_count = os.getpid(), threading.RLock(), 0
+            # Create the lock first: a thread that sees the new PID must not use the parent's lock.
+            lock = threading.RLock()
+            self._pid = os.getpid()
+            self._lock = lock
+            self._users_count = 0
             self.retired_with = _FORKED
             self.close()
 

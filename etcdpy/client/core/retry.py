@@ -233,7 +233,8 @@ class StreamRetry:
     def on_response(self) -> None:
         """Record that a stream works."""
         if self._lost_s is not None:
-            self._lost_s, self._backoff = None, Backoff()
+            self._backoff = Backoff()
+            self._lost_s = None
         self._logins_count = 0
 
     def on_loss(self, now_s: float) -> float:

@@ -191,7 +191,8 @@ class Watcher:
 
     def _recover(self, endpoint: str, status: Status) -> None:
         """Prepare to replace a lost stream. Raises: StreamError if the error is final."""
-        self._stream, now_s = None, monotonic()
+        now_s = monotonic()
+        self._stream = None
         pause_s = self._watches.retry_delay_s(
             endpoint, status, now_s, needs_leader=self._needs_leader
         )
@@ -242,7 +243,8 @@ class LeaseKeeper:
                     return None
                 self.timer = LeaseTimer(sent_s, ttl_s)
                 return message
-            self._stream, status = None, stream.status or TIMED_OUT
+            status = stream.status or TIMED_OUT
+            self._stream = None
             if self._retry.should_reauthenticate(status.text):
                 continue
             if not is_outage(status):
