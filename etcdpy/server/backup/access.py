@@ -72,7 +72,8 @@ class AccessCheck:
             if not problem:
                 if self.is_accessible is False:
                     log.info("this member can use the backup at %s again", url)
-                self.is_accessible, delay_s = True, RETRY_S if self.is_behind else INTERVAL_S
+                self.is_accessible = True
+                delay_s = RETRY_S if self.is_behind else INTERVAL_S
             elif has_failed:  # a single failure can be a timeline that is just beginning
                 self.is_accessible = False
                 log.warning("this member could not continue the backup as the leader: %s", problem)

@@ -166,7 +166,8 @@ class Session:
         began_s = loop.time()
         if not (progress.is_suspect or began_s >= self._inspection_s or checkpointer.is_due()):
             return
-        progress.is_suspect, self._inspection_s = False, began_s  # it stays due if it fails
+        progress.is_suspect = False
+        self._inspection_s = began_s  # the inspection stays due if it fails
         await checkpointer.inspect()
         pause_s = min(INSPECTION_PAUSE_FACTOR * (loop.time() - began_s), UPKEEP_INTERVAL_S)
         self._inspection_s = began_s + self._context.limit_interval_s(max(PROBE_S, pause_s))
