@@ -59,7 +59,8 @@ async def restore(
     tree = Tree() if v2 is None else v2.tree
     if member.level >= V2_GUARANTEES:  # below it, all releases must write the same tree
         # A v2 watcher may be past the saved index, and would keep a value that is now undone.
-        tree.index, tree.history = tree.index + max(bump, BUMP_STEP), History()
+        tree.index += max(bump, BUMP_STEP)
+        tree.history = History()
     member.write(store, tree, bumped=bumped)
     member.finish()
     _log_members(member.cluster)

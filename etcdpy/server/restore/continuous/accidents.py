@@ -45,7 +45,9 @@ class Accident:
     def __init__(
         self, entry: Changes, kind: Kind, keys: list[bytes], deletion: Deletion | None
     ) -> None:
-        self.api, self.kind, self.user = entry.api, kind, entry.changes[0].user
+        self.api = entry.api
+        self.kind = kind
+        self.user = entry.changes[0].user
         self.is_bulk = entry.manner is Manner.BULK
         #: Whether `--overwritten` undoes it, and not `--deleted`.
         self.is_write = kind in (Kind.LIMITED, Kind.OVERWRITTEN)
@@ -84,7 +86,8 @@ class Accident:
 
     def mark_rewritten(self) -> None:
         """Note that all of its deleted keys exist again, as when a program replaces a directory."""
-        self.kind, self.weight = Kind.REWRITTEN, _WEIGHTS[Kind.REWRITTEN]
+        self.kind = Kind.REWRITTEN
+        self.weight = _WEIGHTS[Kind.REWRITTEN]
 
     def prefix_within(self, typed: bytes) -> bytes:
         """Return the narrowest prefix of the keys. For one request, their directory is as exact."""
@@ -102,7 +105,8 @@ class Accident:
 
     def extend(self, step: "Accident") -> None:
         """Add a later step."""
-        self.last, self.last_ms = step.last, step.last_ms
+        self.last = step.last
+        self.last_ms = step.last_ms
         self.lowest = min(self.lowest, step.lowest)
         self.highest = max(self.highest, step.highest)
         self.key_count += step.key_count

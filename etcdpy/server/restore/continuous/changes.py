@@ -209,7 +209,8 @@ class ChangeCollector:
         self._touches = [touch for event in self._events for touch in self.tree_copy.apply(event)]
         self._events.clear()
         self._deleted = [change.key for change in changes if change.action != "put"]
-        self._had_path, self._node_count = tree.find_node(self._path) is not None, tree.usage.keys
+        self._had_path = tree.find_node(self._path) is not None
+        self._node_count = tree.usage.keys
         if len(changes) > LISTED_DELETIONS_MAX and all(change.key_count for change in changes):
             keys = sorted(change.key for change in changes)
             return [Change("v2", "expire", keys[0], keys[-1], len(keys))]

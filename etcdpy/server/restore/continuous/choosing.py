@@ -73,7 +73,8 @@ def choose_route(
     catalogs = select_timeline(url, catalogs, timeline)
     if point is None:
         catalog = choose_newest(catalogs)
-        catalogs, point = [catalog], _end_of(url, catalog, catalogs)
+        point = _end_of(url, catalog, catalogs)
+        catalogs = [catalog]
     candidates = (
         _find_route(catalog, (exact or {}).get(catalog.timeline, point)) for catalog in catalogs
     )

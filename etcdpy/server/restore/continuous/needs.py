@@ -52,7 +52,8 @@ class Needs:
 
     def add_entry(self, entry: Entry) -> None:
         """Note what the next entry needs."""
-        self.last_index, data = entry.index, entry.data
+        self.last_index = entry.index
+        data = entry.data
         is_command = entry.kind != EntryKind.CONF_CHANGE and len(data) > HEADER_BYTES
         if is_command and data[HEADER_BYTES - 1] == keys_machine.NUMBER:
             with suppress(ValueError):  # the replay reports an unreadable entry

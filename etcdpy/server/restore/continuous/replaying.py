@@ -37,7 +37,9 @@ def replay(
     total = point.value - start if point.axis is Axis.INDEX else 0
     progress = Progress("replaying the log", total, "entries")
     seen_last = 0  # of the intact segments
-    applied_name, applied = "", list[Entry]()  # from the segment that advanced the state last
+    # The name and the applied entries of the segment that advanced the state last.
+    applied_name = ""
+    applied: list[Entry] = []
     with closing(download_segments(archive, state.timeline, span, start, point)) as downloads:
         for info, download in downloads:
             if info.first > state.moment.log_index + 1 or _has_reached(state, point):
@@ -109,7 +111,8 @@ def _apply(state: State, segment: Segment, point: Point) -> None:
     store = state.store
     apply_entry = state.replayer.apply_entry
     entries = segment.entries
-    index, first, last = state.moment.log_index, entries[0].index, entries[-1].index
+    index = state.moment.log_index
+    first, last = entries[0].index, entries[-1].index
     limit = limit_of(segment, point)
     if limit <= index:
         return
@@ -120,7 +123,8 @@ def _apply(state: State, segment: Segment, point: Point) -> None:
                 f"entry {entry.index} of term {entry.term} follows term {state.term}"
             )
         apply_entry(entry)
-        index, state.term = entry.index, entry.term
+        index = entry.index
+        state.term = entry.term
         if state.on_applied is not None:
             state.on_applied(index, segment)
         if store.revision == revision_max:

@@ -110,5 +110,6 @@ class _SpoolingArchive(Archive):
             file = self.file
             end = self._size_bytes
             if is_new and file is not None and os.pwrite(file.fileno(), data, end) == len(data):
-                self._offsets[hash(info.name)], self._size_bytes = end, end + len(data)
+                self._offsets[hash(info.name)] = end
+                self._size_bytes = end + len(data)
         return segment

@@ -60,7 +60,8 @@ class Target:
         self.before = touch.before
         self.left = touch.after
         self.now = touch.after
-        self.position, self.is_bulk = entry.position, entry.manner is Manner.BULK
+        self.position = entry.position
+        self.is_bulk = entry.manner is Manner.BULK
         self.doubt = doubt
         self.is_ended = self.is_marked = self.was_restored = False
 

@@ -117,7 +117,8 @@ class _Reader(Archive):
         with self._lock:
             self.intact.add(hash(info.name))
             for term, index in firsts.items():
-                first, last = (index, info.name), (lasts[term], info.name)
+                first = (index, info.name)
+                last = (lasts[term], info.name)
                 self.term_firsts[term] = min(first, self.term_firsts.get(term, first))
                 self.term_lasts[term] = max(last, self.term_lasts.get(term, last))
         return segment
@@ -285,7 +286,8 @@ class _TimelineCheck:
         firsts = self._reader.term_firsts
         lasts = self._reader.term_lasts
         for older, newer in pairwise(sorted(firsts)):
-            (last, older_name), (first, newer_name) = lasts[older], firsts[newer]
+            last, older_name = lasts[older]
+            first, newer_name = firsts[newer]
             if last >= first:
                 self.problems.append(
                     f"{self._url}/{older_name} has entry {last} of term {older}, which contradicts"
