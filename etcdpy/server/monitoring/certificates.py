@@ -100,7 +100,8 @@ class CertificateMonitor:
         for tls in users:
             with suppress(TlsError):
                 # Files that cannot be loaded give no new context, and the former dates still hold.
-                context, settings = tls.context(), tls.settings
+                context = tls.context()
+                settings = tls.settings
                 if tls not in self._known or self._known[tls][0] is not context:
                     expiries = read_expiries(settings.cert_file, settings.trusted_ca_file)
                     self._known[tls] = context, expiries

@@ -103,7 +103,8 @@ class _MeasuredFlusher:
         return self._flusher.fileno()
 
     def begin(self, handle: int) -> None:
-        self._handle, self._began_ns = handle, time.perf_counter_ns()
+        self._handle = handle
+        self._began_ns = time.perf_counter_ns()
         self._flusher.begin(handle)
 
     def end(self) -> None:

@@ -94,7 +94,8 @@ async def get_probing(backend: Backend, exchange: Exchange) -> Response:
 
     A request that names its sender, which etcd's does not, also learns which member responds.
     """
-    now, headers = gojson.format_time(time.time_ns()), TEXT_TYPE  # not the time of the cluster
+    now = gojson.format_time(time.time_ns())  # this machine's time, not the cluster's
+    headers = TEXT_TYPE
     if exchange.header(SENDER):
         headers += f"{CLUSTER_ID}: {backend.cluster_id:x}\r\n".encode()
         headers += f"{SENDER}: {backend.member_id:x}\r\n".encode()

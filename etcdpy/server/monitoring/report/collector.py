@@ -117,7 +117,9 @@ class Collector:
 
     async def _update(self, poll: _Poll, peer: Peer, history_count: int) -> None:
         poll.outcome = await self._request(peer, f"history={history_count}", POLL_TIMEOUT_S)
-        poll.task, poll.ended_s, poll.history_count = None, self._loop.time(), history_count
+        poll.task = None
+        poll.ended_s = self._loop.time()
+        poll.history_count = history_count
         poll.took_s = poll.ended_s - poll.started_s
 
     async def _request(self, peer: Peer, options: str, timeout_s: float) -> Outcome:
