@@ -21,7 +21,8 @@ _PUBLIC: Final = frozenset(
 
 def public_command_line(words: Sequence[str]) -> list[str]:
     """Return a member's command line with only the values that any client may see."""
-    shown, pending = [], ""  # `pending` is the flag whose value is the next word
+    shown: list[str] = []
+    pending = ""  # the flag whose value is the next word
     for word in words:
         name, equals, _ = word.partition("=")
         flag = name.lstrip("-")

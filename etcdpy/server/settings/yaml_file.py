@@ -194,7 +194,8 @@ def _read(setting: Setting, node: yaml.Node, path: str) -> object:
         return _read_typed_value(setting, node)
     except UrlError as error:
         name = MISNAMED_URL_LIST.get(setting.flag, setting.flag)
-        cause, etcd_message = str(error), f"unexpected error setting up {name}: {error}"
+        cause = str(error)
+        etcd_message = f"unexpected error setting up {name}: {error}"
     except ValueError as error:
         if setting.flag == GATES_FLAG and not isinstance(node, yaml.MappingNode):
             raise ConfigFileError(line_of(node), f"{GATES_FLAG} is invalid", str(error)) from None
