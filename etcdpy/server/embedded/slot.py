@@ -129,7 +129,9 @@ class Slot:
     def release(self) -> None:
         """Give up the ports, and remove the directory if it is temporary."""
         self._sockets.close()
-        self.instance, self.values, self.conditions = None, {}, Conditions()
+        self.instance = None
+        self.values = {}
+        self.conditions = Conditions()
         if self._temporary:
             shutil.rmtree(self._temporary, ignore_errors=True)
             self._temporary = ""
@@ -153,7 +155,8 @@ def _complete(values: Values) -> Values:
         for name, advertised in _ADVERTISED.items()
     } | values
     if not any(map(values.get, DISCOVERY_SETTINGS)):
-        name, urls = values.get("name", DEFAULT_NAME), values["initial_advertise_peer_urls"]
+        name = values.get("name", DEFAULT_NAME)
+        urls = values["initial_advertise_peer_urls"]
         if "," in name or "=" in name:  # they separate the members in `initial_cluster`
             raise ConfigError(f'name cannot contain "," or "=", but is {name!r}')
         values.setdefault("initial_cluster", ",".join(f"{name}={url}" for url in urls))
@@ -178,7 +181,8 @@ def _with_port(text: str, listener: Listener) -> str:
     if not _has_free_port(text):
         return text
     url = parse_listen_url(text)
-    host, port = split_host_port(url.host).host, listener.socket.getsockname()[1]
+    host = split_host_port(url.host).host
+    port = listener.socket.getsockname()[1]
     return str(url._replace(host=join_host_port(host, port)))
 
 
