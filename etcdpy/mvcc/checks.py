@@ -101,7 +101,8 @@ class BranchWrites:
         begin = bisect_left(self._highs, low)
         end = begin
         while end < len(self._lows) and self._lows[end] <= high:
-            low, high = min(low, self._lows[end]), max(high, self._highs[end])
+            low = min(low, self._lows[end])
+            high = max(high, self._highs[end])
             end += 1
         self._lows[begin:end] = [low]
         self._highs[begin:end] = [high]

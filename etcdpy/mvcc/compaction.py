@@ -107,13 +107,15 @@ class Sweeper:
                 self._next_key = self._store.tombstones.remove_older(self._next_key, self._kept)
                 changes_max -= _CHANGES_PER_PART
                 continue
-            begin, end = self._serial, min(self._end, self._serial + changes_max)
+            begin = self._serial
+            end = min(self._end, self._serial + changes_max)
             self._discard(begin, end)
             count += end - begin
             changes_max -= end - begin
             self._serial = end
             if end == self._end:
-                self._store.swept, self._goal = self._goal, 0
+                self._store.swept = self._goal
+                self._goal = 0
         return count
 
     def _begin(self) -> None:
@@ -122,7 +124,8 @@ class Sweeper:
         self._goal = store.floor
         self._measuring = None
         self._serial = revisions.begin(revisions.first)
-        self._kept, self._end = revisions.begin(self._goal), revisions.begin(self._goal + 1)
+        self._kept = revisions.begin(self._goal)
+        self._end = revisions.begin(self._goal + 1)
         self._next_key = b"" if len(store.tombstones) else None
         revisions.drop_before(self._goal)
 

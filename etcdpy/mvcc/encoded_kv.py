@@ -126,7 +126,8 @@ def tombstones_of(kvs: list[bytes], revision: int) -> list[bytes]:
     """Encode tombstones for many keys in bulk. One command can delete a million keys."""
     tail = KEY_VALUE_MOD_REVISION + varint(revision)
     tombstones = []
-    head, head_key_size = b"", 0  # neighbouring keys mostly have the same length
+    head = b""  # reused, because neighbouring keys mostly have the same length
+    head_key_size = 0
     for kv in kvs:
         begin = 2 if kv[1] < 0x80 else 3 if kv[2] < 0x80 else _skip_varint(kv, 3)
         size = kv[begin + 1]

@@ -186,7 +186,8 @@ class KeyIndex:
         numbers: list[array[int]] = []
         count = (len(entries) + _PART_KEYS - 1) // _PART_KEYS
         for number in range(count):
-            low, high = len(entries) * number // count, len(entries) * (number + 1) // count
+            low = len(entries) * number // count
+            high = len(entries) * (number + 1) // count
             parts.append(untracked(entries[low:high]))
             numbers.append(serials[low:high])
         self._parts[begin:end] = parts

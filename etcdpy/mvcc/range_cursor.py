@@ -60,7 +60,9 @@ class RangeCursor:
         # The next key to read, or None once the end of the range is reached.
         self._low: bytes | None = None if interval.is_empty else interval.low
         self._entries: list[bytes] = []  # read from the index but not loaded yet
-        self._page_low, self._page_count = b"", 0  # the page that they are the end of
+        # `_entries` is the tail of the page that began at this key and had this many entries.
+        self._page_low = b""
+        self._page_count = 0
         self._part: list[bytes] = []  # loaded but not returned yet
         self._taken_count = 0  # number of entries added to `_entries` so far
 

@@ -49,7 +49,8 @@ class ResponseValues:
         self, store: Store, request: RangeRequest, revision: int, budget: WorkBudget
     ) -> Work[RangeResult]:
         """Read one of the write's ranges at a revision, which may be the one being written."""
-        self.oldest, now = min(self.oldest, revision), store.next_revision
+        self.oldest = min(self.oldest, revision)
+        now = store.next_revision
         try:
             range_result = yield from read_range(
                 store, request, revision, now, budget, in_write=True

@@ -164,7 +164,8 @@ class VersionFile:
             offsets.append(offset)
         self._offsets.fromlist(offsets)
         self._dead += bytes(len(serials))
-        self.size_bytes, self.end = offset, serials[-1] + 1
+        self.size_bytes = offset
+        self.end = serials[-1] + 1
 
     def position_of(self, serial: int) -> int:
         """Return the number of versions in the file that come before `serial`."""
@@ -281,7 +282,8 @@ class VersionFile:
         recover: Recover | None,
     ) -> bytes:
         """Return a verified version from `data`, which was read at the offset `base`."""
-        begin, end = self._offsets[position] - base, self._offsets[position + 1] - base
+        begin = self._offsets[position] - base
+        end = self._offsets[position + 1] - base
         checksum = checksum_function(self._is_crc32c)
         version = decode_record(data, begin, end, self.serial_at(position), checksum)
         if version is not None:

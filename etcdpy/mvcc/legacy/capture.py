@@ -84,7 +84,8 @@ class LegacyCapture:
             self._sweeper.sweep(ROW_ITEMS_MAX)
             yield (PAUSE,)
         if not self._first:
-            self._first, self._next_serial = store.first, store.revisions.begin(store.first)
+            self._first = store.first
+            self._next_serial = store.revisions.begin(store.first)
             # A restore can compact at a revision without changes, which is still readable.
             self._base = self._first - (store.compacted == self._first - 1)
             store.pin(self._base)

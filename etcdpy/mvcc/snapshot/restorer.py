@@ -72,7 +72,8 @@ class Restorer:
             elif rows is None or type(kind) is not int or kind not in rows.order[self._phase :]:
                 raise ValueError(f"a row of kind {go_value(kind)} is out of place")
             elif kind == END:
-                self._store, self._phase = rows.finish(row), len(rows.order)
+                self._store = rows.finish(row)
+                self._phase = len(rows.order)
             else:
                 rows.feed(row)
                 self._phase = rows.order.index(kind)

@@ -130,6 +130,8 @@ class SyncedWatchers:
             watcher.since = max(watcher.since, revision + 1)
             watcher.is_synced = False
             watcher.group = None
-        self._index, self._waiting, self._matched = GroupIndex(), SortedDict(), {}
+        self._index = GroupIndex()
+        self._waiting = SortedDict()
+        self._matched = {}
         self.open_batches = {}
         return watchers
