@@ -129,7 +129,8 @@ class AutoCompactor:
         leads = backend.raft.leader_id == backend.member_id
         if not revision or not leads or not backend.supports_v3 or self._revision:
             return
-        self._revision, self._began_s = revision, self._loop.time()
+        self._revision = revision
+        self._began_s = self._loop.time()
         text = f"Starting auto-compaction at revision {revision} (retention: {policy.retention})"
         log.log(NOTICE, text, extra=self._fields("starting"))
         waiter = BackgroundWaiter(self._on_compacted, self._on_error)

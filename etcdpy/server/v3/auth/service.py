@@ -143,13 +143,15 @@ def _grant(parsed: Any) -> UserRequest:
     request = UserRequest(Action.GRANT, role=parsed.name.encode())
     request.has_grant = parsed.HasField("perm")
     request.grant = parsed.perm.permType
-    request.key, request.range_end = parsed.perm.key, parsed.perm.range_end
+    request.key = parsed.perm.key
+    request.range_end = parsed.perm.range_end
     return request
 
 
 def _revoke(parsed: Any) -> UserRequest:
     request = UserRequest(Action.REVOKE, role=parsed.role.encode())
-    request.key, request.range_end = parsed.key, parsed.range_end
+    request.key = parsed.key
+    request.range_end = parsed.range_end
     return request
 
 

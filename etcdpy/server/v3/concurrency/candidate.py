@@ -85,7 +85,8 @@ class Candidate:
         greater = rpc_pb2.Compare.GREATER
         compare = rpc_pb2.Compare
         is_oldest = compare(result=greater, target=compare.CREATE, key=self._name + BEGIN)
-        is_oldest.range_end, is_oldest.create_revision = self._name + END, self.revision - 1
+        is_oldest.range_end = self._name + END
+        is_oldest.create_revision = self.revision - 1
         keep = rpc_pb2.TxnRequest(compare=[is_oldest], failure=[deletion_of(self.key)])
         if self.adopted is None:
             keep.compare.add(result=greater, target=compare.VERSION, key=self.key, version=1)

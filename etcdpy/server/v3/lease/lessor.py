@@ -322,7 +322,10 @@ class Lessor:
         self._ends = {}
         self._queue = []
         self._waiting = {}
-        self._checkpointed, self._revoking, self._backlog, self._former = {}, {}, Backlog(), []
+        self._checkpointed = {}
+        self._revoking = {}
+        self._backlog = Backlog()
+        self._former = []
         for replies in waiting.values():
             for reply in replies:
                 reply(None)

@@ -202,7 +202,8 @@ class _SnapshotJob:
         sizes = snapshot_file.sizes_of(context.backend)
         self._freeze_v2(context)
         if (v2 := self._v2_bucket) is not None:
-            buckets[v2.name], sizes[v2.name] = v2.items, v2.sizes()
+            buckets[v2.name] = v2.items
+            sizes[v2.name] = v2.sizes()
         layout = yield from writer.measure(buckets, sizes)
         _log_step("sending database snapshot to client", layout.size)
         digest = yield from self._send_file(writer.pages_of(buckets, layout), layout.size)

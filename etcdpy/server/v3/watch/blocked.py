@@ -95,7 +95,8 @@ class BlockedWatches:
         self, call: Call, scheduler: Scheduler, ticker: Ticker, memory: WatchMemory
     ) -> None:
         self.memory = StreamMemory(memory, call)
-        self.memory.on_room, self.memory.drop_held = self.resume, self._drop_buffered
+        self.memory.on_room = self.resume
+        self.memory.drop_held = self._drop_buffered
         self._ticker = ticker
         self.call = call
         self.lane = Lane(call.sender.origin.v3_client(call.head.token), call.sender)

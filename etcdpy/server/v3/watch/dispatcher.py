@@ -80,7 +80,9 @@ class Delivery:
 
     def _with_events(self, events: list[bytes], since: int) -> "Delivery":
         group = WatcherGroup(KeyInterval(b"\0"), 0, since)
-        group.events, group.size_bytes, group.next = events, sum(map(len, events)), self.batch.until
+        group.events = events
+        group.size_bytes = sum(map(len, events))
+        group.next = self.batch.until
         return Delivery(EventBatch(group, self.batch.revision), self.is_history)
 
     def try_merge(self, later: EventBatch) -> bool:
