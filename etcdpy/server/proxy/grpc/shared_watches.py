@@ -116,7 +116,8 @@ class Watcher:
         count = self.memory.sendable_count(events)
         is_whole = count == len(events)
         if not is_whole:
-            self.since, events = event_revision(events[count]), events[:count]
+            self.since = event_revision(events[count])
+            events = events[:count]
         for head, part in split_responses(
             events,
             response.revision if is_whole else None,

@@ -25,7 +25,8 @@ class Tunnel:
     def __init__(self, on_client: Callable[["Tunnel"], None], on_end: Callable[["Tunnel"], None]):
         self.client = _Side(self)
         self.member = _Side(self)
-        self.client.other, self.member.other = self.member, self.client
+        self.client.other = self.member
+        self.member.other = self.client
         self._on_client = on_client
         self._on_end = on_end
         self._is_ended = False

@@ -240,10 +240,8 @@ class Relay:
         is_open_ended = not (headers.is_framed(response) or is_bodiless)
         self._is_endless = self._is_watch and response.status == 200 and is_open_ended
         if self._is_endless and (plan := find_watch(exchange.head)) is not None:
-            self._has_heartbeat, connection.may_skip_events = (
-                bool(plan.heartbeat_s),
-                plan.may_skip_events,
-            )
+            self._has_heartbeat = bool(plan.heartbeat_s)
+            connection.may_skip_events = plan.may_skip_events
         if framing.is_http10 and is_open_ended and not self._is_endless:
             exchange.connection.reset_if_cut()
         exchange.write(headers.response_head(response, framing, exchange.date, exchange.cors))
