@@ -73,4 +73,5 @@ class LogShrinker:
         if self._reclaiming_bytes and not self.is_active:
             has_freed = self._size_bytes() < self._reclaiming_bytes
             self._pause_s = 0.0 if has_freed else min(2 * self._pause_s + 1, PAUSE_S_MAX)
-            self._reclaiming_bytes, self._resume_s = 0, time.monotonic() + self._pause_s
+            self._reclaiming_bytes = 0
+            self._resume_s = time.monotonic() + self._pause_s
