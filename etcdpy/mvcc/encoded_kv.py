@@ -84,12 +84,19 @@ def first_heads(keys: list[bytes], revision: int) -> list[bytes]:
 
 def next_head(previous: bytes, revision: int) -> tuple[bytes, int]:
     """Return the head of the version that follows `previous`, and the lease of `previous`."""
-    begin = 2 if previous[1] < 0x80 else 3 if previous[2] < 0x80 else _skip_varint(previous, 3)
+    # The key's field begins after the outer tag and size. That size mostly has one or two bytes.
+    if previous[1] < 0x80:
+        begin = 2
+    elif previous[2] < 0x80:
+        begin = 3
+    else:
+        begin = _skip_varint(previous, 3)
     size = previous[begin + 1]
     at = begin + size + 3 if size < 0x80 else _after_key(previous) + 1
     while previous[at] >= 0x80:
         at += 1
-    modified = at = at + 2
+    at += 2  # past the last byte of `create_revision` and the next tag
+    modified = at  # the offset of the value of `mod_revision`
     while previous[at] >= 0x80:
         at += 1
     version, at = read_varint(previous, at + 2)
@@ -98,7 +105,9 @@ def next_head(previous: bytes, revision: int) -> tuple[bytes, int]:
         size, at = read_varint(previous, at + 1)
         at += size
     fields = [previous[begin:modified], varint(revision), KEY_VALUE_VERSION, varint(version + 1)]
-    return b"".join(fields), _lease_at(previous, at) if at < end and previous[at] else 0
+    head = b"".join(fields)
+    lease = _lease_at(previous, at) if at < end and previous[at] else 0
+    return head, lease
 
 
 def lease_field(lease: int) -> bytes:
@@ -129,9 +138,15 @@ def tombstones_of(kvs: list[bytes], revision: int) -> list[bytes]:
     head = b""  # reused, because neighbouring keys mostly have the same length
     head_key_size = 0
     for kv in kvs:
-        begin = 2 if kv[1] < 0x80 else 3 if kv[2] < 0x80 else _skip_varint(kv, 3)
+        if kv[1] < 0x80:
+            begin = 2
+        elif kv[2] < 0x80:
+            begin = 3
+        else:
+            begin = _skip_varint(kv, 3)
         size = kv[begin + 1]
-        key = kv[begin : begin + 2 + size if size < 0x80 else _after_key(kv)]
+        end = begin + 2 + size if size < 0x80 else _after_key(kv)
+        key = kv[begin:end]  # with its tag and size
         if len(key) != head_key_size:
             head = RANGE_RESPONSE_KVS + varint(len(key) + len(tail))
             head_key_size = len(key)
@@ -259,7 +274,13 @@ def _key_begin(kv: bytes) -> int:
 
 def _after_key(kv: bytes) -> int:
     """Return the offset of the first field after the key."""
-    at = 3 if kv[1] < 0x80 else 4 if kv[2] < 0x80 else _skip_varint(kv, 3) + 1
+    # The key's size follows the outer tag, the outer size and the key's tag.
+    if kv[1] < 0x80:
+        at = 3
+    elif kv[2] < 0x80:
+        at = 4
+    else:
+        at = _skip_varint(kv, 3) + 1
     size = kv[at]
     return at + 1 + size if size < 0x80 else _skip_varint(kv, at) + _read_varint(kv, at)
 

@@ -174,7 +174,7 @@ def _find_replaced(
     A sweep frees a link only after it has discarded the version that the link points to.
     """
     replaced = _SerialSet()
-    (low, high) = serials
+    low, high = serials
     end = store.revisions.begin(revision + 1)
     begin = max(low, store.history.find_begin(end))
     while low < high and begin < end:

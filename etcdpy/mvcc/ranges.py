@@ -64,7 +64,8 @@ def read_range(
         if revision < now and budget.spend(store.history.take_cost()):
             yield
     elif low is not None and selection.may_end_early:
-        selection.set_count((yield from count_keys(store, low, interval.high, revision, budget)))
+        key_count = yield from count_keys(store, low, interval.high, revision, budget)
+        selection.set_count(key_count)
     while low is not None and not (selection.may_end_early and selection.is_complete):
         page = store.page(low, interval.high, revision, budget.keys_per_slice)
         if selection.needs_metadata and revision != store.next_revision:  # it may have references

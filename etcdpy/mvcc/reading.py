@@ -122,22 +122,20 @@ def estimate_cost(store: Store, request: V3Request) -> tuple[int, int]:
     """Return how many keys a read visits at most, and about how much memory its result needs."""
     visited_count = held_bytes = 0
     for range_request in _list_ranges(request):
-        low, high = range_request.interval.low, range_request.interval.high
-        is_old = 0 < range_request.revision < store.revision
-        count = (
-            0
-            if range_request.interval.is_empty
-            else store.list_counts.find(low, high, range_request.revision)
-        )
+        interval = range_request.interval
+        low, high = interval.low, interval.high
+        revision = range_request.revision
+        is_old = 0 < revision < store.revision
+        count = 0 if interval.is_empty else store.list_counts.find(low, high, revision)
         if count is None:
             count = store.live.count(low, high)
-            count += store.tombstones.count(low, high) if is_old else 0
+            if is_old:
+                count += store.tombstones.count(low, high)
         selection = Selection(range_request)
         kept_count = selection.count_kept(count)
         visited_count += count if selection.needs_metadata else kept_count
-        held_bytes += kept_count * (
-            _COPY_BYTES if range_request.keys_only or is_old else ENTRY_BYTES
-        )
+        bytes_per_key = _COPY_BYTES if range_request.keys_only or is_old else ENTRY_BYTES
+        held_bytes += kept_count * bytes_per_key
         if sorts_by_value(range_request):
             held_bytes += min(store.size_bytes, kept_count * _VALUE_BYTES)
     return visited_count, held_bytes

@@ -87,7 +87,10 @@ class LegacyCapture:
             self._first = store.first
             self._next_serial = store.revisions.begin(store.first)
             # A restore can compact at a revision without changes, which is still readable.
-            self._base = self._first - (store.compacted == self._first - 1)
+            if store.compacted == self._first - 1:
+                self._base = self._first - 1
+            else:
+                self._base = self._first
             store.pin(self._base)
             yield (START, FORMAT_VERSION, self._first)
         while self._next_key is not None:

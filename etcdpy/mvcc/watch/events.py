@@ -74,9 +74,12 @@ def distribute(
         prev_kv = _find_prev_kv(store, encoded_kv, serial, replaced)
         with_prev_kv = new_event(encoded_kv, prev_kv, is_tombstone=is_deleted)
     for group in matched:
-        event = with_prev_kv
-        if not group.options & WITH_PREV_KV:
-            event = plain = plain or new_event(encoded_kv, None, is_tombstone=is_deleted)
+        if group.options & WITH_PREV_KV:
+            event = with_prev_kv
+        else:
+            if not plain:
+                plain = new_event(encoded_kv, None, is_tombstone=is_deleted)
+            event = plain
         group.events.append(event)
         group.size_bytes += len(event)
     return matched

@@ -136,15 +136,15 @@ class GroupIndex:
         return [] if node is None else node.groups
 
 
-def _is_before(one: KeyInterval, other: KeyInterval) -> bool:
-    """Return whether `one` sorts before `other`, by lower and then upper bound."""
-    if one.low != other.low:
-        return one.low < other.low
-    return one.high is not None and (other.high is None or one.high < other.high)
+def _is_before(interval: KeyInterval, other: KeyInterval) -> bool:
+    """Return whether `interval` sorts before `other`, by lower and then upper bound."""
+    if interval.low != other.low:
+        return interval.low < other.low
+    return interval.high is not None and (other.high is None or interval.high < other.high)
 
 
-def _collect(node: _Node, key: bytes, found: list[WatcherGroup]) -> None:
-    """Append the groups in a subtree that watch `key` to `found`, in order."""
+def _collect(node: _Node, key: bytes, groups: list[WatcherGroup]) -> None:
+    """Append the groups in a subtree that watch `key` to `groups`, in order."""
     below: _Node | None = node
     while below is not None:
         left = below.left
@@ -153,9 +153,9 @@ def _collect(node: _Node, key: bytes, found: list[WatcherGroup]) -> None:
             below = left
             continue
         if left is not None and (left.top is None or key < left.top):
-            _collect(left, key, found)
+            _collect(left, key, groups)
         if interval.high is None or key < interval.high:
-            found += below.groups
+            groups += below.groups
         below = below.right
 
 
