@@ -29,7 +29,7 @@ class Reader(Protocol):
         """Return whether it keeps versions that could otherwise be freed."""
 
     def find_stall(self) -> Hashable:
-        """Return None unless it waits for its client; then a value that changes as that reads."""
+        """Return a value that changes as the client reads, or None if nothing waits for it."""
 
     def abort(self, reason: str) -> None:
         """End the response with an error, and unpin the revision."""
@@ -57,7 +57,10 @@ class HeldHistory:
         return quota > 0 and held_bytes > max(2 * quota, ALLOWED_BYTES_MIN)
 
     def _check(self) -> None:
-        self._needed_s = self._needed_s + CHECK_S if self._is_needed() else 0.0
+        if self._is_needed():
+            self._needed_s += CHECK_S
+        else:
+            self._needed_s = 0.0
         readers = [reader for reader in self.readers if reader.pins_history()]
         if self._needed_s >= STALL_S:  # not at once, so that a fast backup survives a compaction
             self._needed_s = 0.0
@@ -65,7 +68,11 @@ class HeldHistory:
             if readers:
                 log.warning("resetting %d slow responses because %s", len(readers), reason)
         else:
-            readers = [r for r in readers if self.readers[r].check(r.find_stall()) >= PAUSE_S_MAX]
+            readers = [
+                reader
+                for reader in readers
+                if self.readers[reader].check(reader.find_stall()) >= PAUSE_S_MAX
+            ]
             reason = "the client stopped reading, which delayed a compaction"
             for _ in readers:
                 self._resets.add("it delays a compaction")

@@ -132,9 +132,12 @@ class Txn(Unary):
         call.is_read_only = ranges is not None
         if ranges is None:
             propose_checked(context, call, Command(TXN, request, message))
-        elif (ranges or not request.compare) and all(
-            operation.serializable for operation in ranges
-        ):
+            return
+        if not ranges and request.compare:
+            is_serializable = False
+        else:
+            is_serializable = all(operation.serializable for operation in ranges)
+        if is_serializable:
             read(context, call, request)
         else:
             context.backend.linearize(LinearizableRead(context, call, request))

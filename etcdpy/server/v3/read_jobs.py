@@ -279,9 +279,8 @@ class SlicedRead(ReadJob):
         rest = deque(body.parts)
         size = body.size
         body.parts = []
-        may_evict = may_evict_for(
-            sum([len(part.items) for part in rest if isinstance(part, KvList)])
-        )
+        key_count = sum([len(part.items) for part in rest if isinstance(part, KvList)])
+        may_evict = may_evict_for(key_count)
         is_short = size <= PIECE_BYTES and call.sender.buffered_bytes <= BACKLOG_BYTES_MAX
         batch_bytes = size
         if not (is_short or grant.try_claim_whole(held_bytes + size)):

@@ -55,10 +55,13 @@ class LeaderMonitor:
     def _check(self) -> None:
         self._timer = None
         self._streams = {call: end for call, end in self._streams.items() if not call.is_over}
-        self._leaderless_count = 0 if self._backend.raft.leader_id else self._leaderless_count + 1
+        if self._backend.raft.leader_id:
+            self._leaderless_count = 0
+        else:
+            self._leaderless_count += 1
         if self._leaderless_count >= LEADERLESS_CHECKS_MAX:
-            for call in [
-                stream for stream in self._streams if not has_leader_for(stream, self._backend)
-            ]:
-                self._streams.pop(call)()
+            leaderless = [call for call in self._streams if not has_leader_for(call, self._backend)]
+            for call in leaderless:
+                end_stream = self._streams.pop(call)
+                end_stream()
         self._check_later()

@@ -44,9 +44,8 @@ STATUS_BY_CODE: Final = {
     Code.UNAUTHENTICATED: 401,
 }
 
-_PHRASES: Final = {status.value: status.phrase for status in HTTPStatus} | {
-    499: "Client Closed Request"
-}
+_STANDARD_PHRASES: Final = {status.value: status.phrase for status in HTTPStatus}
+_PHRASES: Final = _STANDARD_PHRASES | {499: "Client Closed Request"}
 
 #: A longer request is parsed in a thread, and a longer response is converted in several steps.
 #: Converting this many bytes takes a few milliseconds in the worst case, which is many short keys.

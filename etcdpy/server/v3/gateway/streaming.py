@@ -144,7 +144,9 @@ class Splitter:
         ends_in_escape = scanned_to < size and self._text.endswith(b"\\")
         completed = self._text[:whole]
         self._text = self._text[whole:]
-        self._at = size - whole - ends_in_escape
+        self._at = size - whole
+        if ends_in_escape:
+            self._at -= 1
         return completed
 
     @property

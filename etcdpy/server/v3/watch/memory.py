@@ -262,8 +262,10 @@ class StreamMemory:
         At the limit, a stream that holds nothing may still share the first of the allocations.
         """
         memory = self._memory
-        for total in (memory.held, memory.held.parts.get(self._call.sender)):
-            if total and total.is_full and (self.held_bytes or allocations[0] not in total.counts):
+        for account in (memory.held, memory.held.parts.get(self._call.sender)):
+            if not account or not account.is_full:
+                continue
+            if self.held_bytes or allocations[0] not in account.counts:
                 memory.check_later()
                 return False
         for allocation in allocations:
