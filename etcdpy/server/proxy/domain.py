@@ -52,7 +52,8 @@ async def discover_endpoints(
     try:
         tls = ClientTls(TlsSettings(trusted_ca_file=trusted_ca_file, server_name=domain))
         tls.check()
-        problems = await asyncio.gather(*(_validate(url, r, tls) for url, r in records.items()))
+        validations = [_validate(url, record, tls) for url, record in records.items()]
+        problems = await asyncio.gather(*validations)
     except TlsError as error:
         problems = [str(error)] * len(records)
     valid = {

@@ -122,15 +122,16 @@ class RangeCache:
         for key in keys:
             for entry in list(self._by_key.get(key, ())):
                 self._drop(entry)
-        for entry in [cached for cached in self._ranges if _overlap(cached.interval, interval)]:
+        overlapping = [entry for entry in self._ranges if _overlap(entry.interval, interval)]
+        for entry in overlapping:
             self._drop(entry)
 
     def compact(self, revision: int) -> None:
         """Drop all entries for revisions that have been compacted."""
-        for entry in [
-            *self._ranges,
-            *(cached for entries in self._by_key.values() for cached in entries),
-        ]:
+        entries = list(self._ranges)
+        for key_entries in self._by_key.values():
+            entries.extend(key_entries)
+        for entry in entries:
             if 0 < entry.revision < revision:
                 self._drop(entry)
 
@@ -148,8 +149,8 @@ class RangeCache:
             del self._cached[entry.cache_key]
 
 
-def _overlap(one: KeyInterval, other: KeyInterval) -> bool:
+def _overlap(first: KeyInterval, second: KeyInterval) -> bool:
     """Return whether two key ranges overlap."""
-    return (one.high is None or other.low < one.high) and (
-        other.high is None or one.low < other.high
-    )
+    if first.high is not None and first.high <= second.low:
+        return False
+    return second.high is None or first.low < second.high

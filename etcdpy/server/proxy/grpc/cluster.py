@@ -74,7 +74,8 @@ class Registry:
                 _member_of(pair.value) for pair in rpc_pb2.RangeResponse.FromString(response).kvs
             ]
         own = rpc_pb2.Member(name=socket.gethostname(), clientURLs=[self._address])
-        return [member for member in registered if member is not None] or [own]
+        members = [member for member in registered if member is not None]
+        return members or [own]
 
     @property
     def _key(self) -> str:

@@ -242,9 +242,9 @@ class WatchStream:
         revision = min((shared.delivered_revision for shared in self._shared_watches()), default=0)
         watchers = self._watchers.values()
         count, self._progress_count = self._progress_count, 0
-        if not revision or any(
-            watcher.is_blocked or revision < watcher.start_revision for watcher in watchers
-        ):
+        if not revision:
+            return
+        if any(watcher.is_blocked or revision < watcher.start_revision for watcher in watchers):
             return
         if all(revision >= watcher.sent_revision for watcher in watchers):
             for _ in range(count):

@@ -242,8 +242,13 @@ class Group:
     ) -> bool:
         """Keep only the waits without an index, and return whether there are any."""
         assert self._newest is not None
-        histories = [self._newest] if backfill is None else []
-        for affected in tuple(self._backfills) if backfill is None else (backfill,):
+        if backfill is None:
+            histories = [self._newest]
+            backfills = list(self._backfills)
+        else:
+            histories = []
+            backfills = [backfill]
+        for affected in backfills:
             self._reject_all(affected.take_waiting(), error)
             histories.append(affected.history)
         self._members.stats.shared_aborted_count += sum(
@@ -289,17 +294,17 @@ class Group:
         await opened.read_events(lambda index, body: events.append((index, body)))
         newest = self._newest
         assert newest is not None
-        if events and events[0][0] < newest.low:
-            self._members.stats.shared_events_count += 1
-            is_past_only = self._key.is_past_only(events[0][1])
-            self._members.stats.shared_sent_count += older.add(
-                *events[0], is_past_only=is_past_only
-            )
-            return backfill.watchers_count > 0
-        if events:
+        if not events:
+            return backfill.watchers_count > 0  # the connection was lost, so try again
+        index, body = events[0]
+        if index >= newest.low:
             newest.absorb(older)
             return False
-        return backfill.watchers_count > 0  # the connection was lost, so try again
+        stats = self._members.stats
+        stats.shared_events_count += 1
+        is_past_only = self._key.is_past_only(body)
+        stats.shared_sent_count += older.add(index, body, is_past_only=is_past_only)
+        return backfill.watchers_count > 0
 
     # Tasks
 

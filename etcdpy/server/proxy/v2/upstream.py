@@ -324,11 +324,12 @@ class Upstream:
 
     def close_at(self, url: str, *, spares_waits: bool) -> None:
         """Close the connections to one member, which fails its requests. A probe stays open."""
-        for connection in [
-            candidate
-            for candidate, member_url in self._open.items()
-            if member_url == url and not candidate.is_probe
-        ]:
+        connections = [
+            connection
+            for connection, member_url in self._open.items()
+            if member_url == url and not connection.is_probe
+        ]
+        for connection in connections:
             if not (spares_waits and connection.may_skip_events):
                 connection.close()
 
