@@ -58,13 +58,14 @@ class Importer:
 
     def _newest_snapshot_bytes(self) -> int:
         files = self._snapshots.files
-        for snapshot in self._snapshots.listing().snapshots[:1]:
-            handle = files.open(snapshot.path)
-            try:
-                return files.size(handle)
-            finally:
-                files.close(handle)
-        return 0
+        snapshots = self._snapshots.listing().snapshots
+        if not snapshots:
+            return 0
+        handle = files.open(snapshots[0].path)
+        try:
+            return files.size(handle)
+        finally:
+            files.close(handle)
 
 
 def limit_level(level_max: int, level: int, engine: Engine) -> int:
@@ -85,7 +86,11 @@ def remove_old_snapshots(snapshots: Snapshots) -> bool:
     Return whether none is left. Raises: FatalError on a disk error.
     """
     own = [snapshot for snapshot in snapshots.listing().snapshots if not snapshot.is_received]
-    levels = {snapshot: level for snapshot in own if (level := snapshots.find_level(snapshot))}
+    levels = {}
+    for snapshot in own:
+        level = snapshots.find_level(snapshot)
+        if level:
+            levels[snapshot] = level
     old = [snapshot for snapshot, level in levels.items() if level < V3_ENGINE]
     if old and len(levels) - len(old) < SNAPSHOTS_KEPT:
         return False

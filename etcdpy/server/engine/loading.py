@@ -89,7 +89,8 @@ def hold_snapshots(
         # A snapshot that Raft ignored may still be here, but its files are not.
         own = [snapshot for snapshot in snapshots.listing().snapshots if not snapshot.is_received]
         older = [snapshot for snapshot in own if snapshot.index < index]
-        for previous in older[:1] if directory.find_unused() else ():
+        if directory.find_unused() and older:
+            previous = older[0]
             with (
                 suppress(CorruptSnapshotError),
                 SnapshotReader(snapshots.files, previous.path, snapshots.store_id) as reader,

@@ -174,22 +174,22 @@ class Repairer:
             self._log_unreadable(after)
         return after
 
-    def _log_unreadable(self, found: Unreadable) -> None:
-        error = new_unreadable_error(self._directory, found)
-        if found.may_recover:
+    def _log_unreadable(self, unreadable: Unreadable) -> None:
+        error = new_unreadable_error(self._directory, unreadable)
+        if unreadable.may_recover:
             log.warning(
                 "%s; waiting for a peer's copy (%s); until then, reads of this value fail and a"
                 " logged write that needs it is not applied; if no peer will return, stop this"
                 " member and run 'etcdpy salvage'",
                 error,
-                found.reason,
+                unreadable.reason,
             )
         else:
             log.error(
                 "%s; requests that need this value fail until the key is overwritten or deleted and"
                 " its history is compacted, or this member is replaced; no peer has a copy (%s)",
                 error,
-                found.reason,
+                unreadable.reason,
             )
 
     def _write(self, record: Record, entry: bytes, copy: _Copy) -> None:
@@ -230,15 +230,17 @@ class Repairer:
         self._is_stopped = True
 
 
-def new_unreadable_error(directory: VersionDirectory, found: Unreadable) -> UnreadableVersionError:
+def new_unreadable_error(
+    directory: VersionDirectory, unreadable: Unreadable
+) -> UnreadableVersionError:
     """Return the error for a reader of an unreadable version. This does no I/O."""
-    record, entry, _ = found.remains
+    record, entry, _ = unreadable.remains
     name = versions_name(record.number)
     problem = damaged_record(record.offset, entry)
     return UnreadableVersionError(
         str(directory.report_damage(name, problem)),
         mod_revision(entry),
-        found.remains.has_value,
-        may_recover=found.may_recover,
-        is_compacted=found.is_compacted,
+        unreadable.remains.has_value,
+        may_recover=unreadable.may_recover,
+        is_compacted=unreadable.is_compacted,
     )
