@@ -178,7 +178,9 @@ def _usage(command: Command) -> str:
 def _kind(flag: Flag) -> str:
     if flag.is_duration:
         return " duration"
-    return "" if flag.is_boolean else " uint" if isinstance(flag.default, int) else " string"
+    if flag.is_boolean:
+        return ""
+    return " uint" if isinstance(flag.default, int) else " string"
 
 
 def backup(invocation: Invocation) -> None:

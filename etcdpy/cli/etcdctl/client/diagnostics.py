@@ -105,7 +105,8 @@ def explain(
         # A process that waits for its data serves only probes, so it looks like another server.
         is_guess = reason in (_NOT_ETCD, _CLOSED)
         condition = find_condition(text, tls, has_tls=has_tls) if is_open or is_guess else ""
-        if not (condition and (is_guess or reason is _NO_RESPONSE)):
+        is_superseded = bool(condition) and (is_guess or reason is _NO_RESPONSE)
+        if not is_superseded:
             print_condition(text, reason.text)
         if condition:
             print_condition(text, condition)

@@ -57,8 +57,10 @@ def pages(
         response = fetch_range(client, request, expected)
         yield response
         key_count = len(response.kvs)
-        if not response.more or not pager.advance(
-            response.header.revision, response.kvs[-1].key, key_count, response.size_bytes
-        ):
+        if not response.more:
             return
-        expected = 0 if is_for_json else pager.left_count or response.count - key_count
+        last_key = response.kvs[-1].key
+        if not pager.advance(response.header.revision, last_key, key_count, response.size_bytes):
+            return
+        if not is_for_json:
+            expected = pager.left_count or response.count - key_count

@@ -74,8 +74,10 @@ def comparable(
     def compare(place: str, value: object) -> str:
         return _MASK if earlier.get(place, value) == value else _CHANGED_MASK
 
-    old = _lines(before, first, None if reveal else remember) if before else []
-    new = _lines(after, second, None if reveal else compare) if after else []
+    hide_old = None if reveal else remember
+    hide_new = None if reveal else compare
+    old = _lines(before, first, hide_old) if before else []
+    new = _lines(after, second, hide_new) if after else []
     if old == new and before != after:
         new.append("# changed in a part that is not shown")
     return old, new

@@ -32,10 +32,11 @@ def unquote(word: str) -> bytes:
     return data[1:-1] if data[:1] == b"'" else _ESCAPE.sub(_unescape, data[1:-1])
 
 
-def _unescape(found: re.Match[bytes]) -> bytes:
-    byte, short, long, octal, letter = found.groups()
+def _unescape(match: re.Match[bytes]) -> bytes:
+    byte, short, long, octal, letter = match.groups()
     if letter:
         return _LETTERS.get(letter, letter)
     if short or long:
         return chr(int(short or long, 16)).encode("utf-8", "replace")
-    return bytes((int(byte, 16) if byte else int(octal, 8) & 0xFF,))
+    code = int(byte, 16) if byte else int(octal, 8) & 0xFF
+    return bytes([code])

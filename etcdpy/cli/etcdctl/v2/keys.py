@@ -227,13 +227,13 @@ def request_keys(
     return document
 
 
-def raise_if_error(found: Node) -> None:
+def raise_if_error(document: Node) -> None:
     """Raise RequestError if a response's JSON is an error of the keys API."""
-    if "errorCode" in found:
-        cause = found.get("cause", "")
-        index = found.get("index", 0)
-        kind = KeyNotFoundError if found["errorCode"] == KEY_NOT_FOUND else RequestError
-        raise kind(f"{found['errorCode']}: {found['message']} ({cause}) [{index}]")
+    if "errorCode" in document:
+        cause = document.get("cause", "")
+        index = document.get("index", 0)
+        kind = KeyNotFoundError if document["errorCode"] == KEY_NOT_FOUND else RequestError
+        raise kind(f"{document['errorCode']}: {document['message']} ({cause}) [{index}]")
 
 
 def _show(invocation: Invocation, result: Node) -> None:

@@ -85,13 +85,13 @@ def add(invocation: Invocation) -> None:
         raise CtlError("Provide a name and a single member peerURL")
     name, url = invocation.arguments
     client = invocation.client
-    new = request_api(client, "POST", "members", {"peerURLs": _urls(url)})["id"]
-    print(f"Added member named {name} with ID {new} to cluster")
-    cluster = [
-        f"{name if member['id'] == new else member['name']}={url}"
-        for member in _members_of(client)
-        for url in member["peerURLs"]
-    ]
+    new_id = request_api(client, "POST", "members", {"peerURLs": _urls(url)})["id"]
+    print(f"Added member named {name} with ID {new_id} to cluster")
+    cluster: list[str] = []
+    for member in _members_of(client):
+        for peer_url in member["peerURLs"]:
+            member_name = name if member["id"] == new_id else member["name"]
+            cluster.append(f"{member_name}={peer_url}")
     print(f"\nETCD_NAME={go_quote(name)}\nETCD_INITIAL_CLUSTER={go_quote(','.join(cluster))}")
     print('ETCD_INITIAL_CLUSTER_STATE="existing"')
 
@@ -146,7 +146,12 @@ def health(invocation: Invocation) -> int:
         raise
     while True:
         healthy = [_is_healthy(client, member) for member in members]
-        state = "healthy" if all(healthy) else "degraded" if any(healthy) else "unavailable"
+        if all(healthy):
+            state = "healthy"
+        elif any(healthy):
+            state = "degraded"
+        else:
+            state = "unavailable"
         print(f"cluster is {state}", flush=True)
         if not invocation.options.is_on("forever"):
             return 0 if all(healthy) else INTERRUPTED

@@ -139,8 +139,10 @@ def plan(
         if not is_read and (stored := _find_node(client, name)):
             current[stored.key] = stored
         for rival in filter(current.__contains__, rivals_of(name)):
-            can_prune = _is_listed(rival, prefix) and not (
-                rival in kept or _is_held(rival, current, wanted)
+            can_prune = (
+                _is_listed(rival, prefix)
+                and rival not in kept
+                and not _is_held(rival, current, wanted)
             )
             if not (prunes and can_prune):
                 raise _other_type_error(rival, can_prune=can_prune)
@@ -255,7 +257,8 @@ def _must_follow(change: Change, earlier: Change) -> bool:
     if is_directory(earlier.key) and change.key.startswith(earlier.key):
         return True
     # A consumer may take the keys of a queue in the order of their indexes or events.
-    first, second = (_IN_ORDER.fullmatch(write.key) for write in (earlier, change))
+    first = _IN_ORDER.fullmatch(earlier.key)
+    second = _IN_ORDER.fullmatch(change.key)
     return bool(first and second and first[1] == second[1])
 
 

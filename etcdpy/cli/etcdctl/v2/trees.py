@@ -50,7 +50,8 @@ def export(invocation: Invocation) -> None:
     client = _client(invocation)
     nodes, index = _read_existing(client, path)
     for hidden_path in hidden_paths:
-        nodes |= _read_existing(client, hidden_path)[0]
+        hidden_nodes, _ = _read_existing(client, hidden_path)
+        nodes |= hidden_nodes
     pairs = [nodes[name] for name in sorted(nodes)]
     for kv in pairs:
         if not is_text(kv.key) or kv.version == LOSSY:

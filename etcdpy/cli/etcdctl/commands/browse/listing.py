@@ -85,12 +85,12 @@ def children(client: Client, directory: bytes, revision: int = 0) -> Iterator[_E
     request.revision = revision
     request.keys_only = True
     request.limit = _PAGE_KEYS_MIN
-    last = b""
-    few = _PAGE_KEYS_MIN
-    left = 0
-    for number in count():
+    last_below = b""
+    break_even_count = _PAGE_KEYS_MIN  # this many keys take as long as one more request
+    left_count = 0
+    for page_number in count():
         began_s = time.monotonic()
-        response = fetch_range(client, request, min(left, request.limit))
+        response = fetch_range(client, request, min(left_count, request.limit))
         took_s = time.monotonic() - began_s
         entry_count = 0
         for kv in response.kvs:
@@ -99,19 +99,19 @@ def children(client: Client, directory: bytes, revision: int = 0) -> Iterator[_E
             if not below:
                 yield key, False
                 entry_count += 1
-            elif below != last:
+            elif below != last_below:
                 yield below, True
                 entry_count += 1
-            last = below
+            last_below = below
         if not response.more:
             return
         request.revision = request.revision or response.header.revision
         request.select(prefix_end(below) if below else key + b"\0", request.range_end)
         key_count = len(response.kvs)
-        left = response.count - key_count
-        if (
-            number and key_count <= _PAGE_KEYS_MIN * _GROWTH
-        ):  # the first request's time includes connecting
-            few = max(_PAGE_KEYS_MIN, int(took_s / _SCAN_S_PER_KEY) - key_count)
-        is_flat = entry_count > 1 and key_count < entry_count * few
-        request.limit = min(request.limit * _GROWTH if is_flat else few, _PAGE_KEYS_MAX)
+        left_count = response.count - key_count
+        # The first request is not measured, because its time includes connecting.
+        if page_number > 0 and key_count <= _PAGE_KEYS_MIN * _GROWTH:
+            break_even_count = max(_PAGE_KEYS_MIN, int(took_s / _SCAN_S_PER_KEY) - key_count)
+        is_flat = entry_count > 1 and key_count < entry_count * break_even_count
+        next_limit = request.limit * _GROWTH if is_flat else break_even_count
+        request.limit = min(next_limit, _PAGE_KEYS_MAX)

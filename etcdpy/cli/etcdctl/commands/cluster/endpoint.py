@@ -76,13 +76,12 @@ def health(invocation: Invocation) -> None:
         raise output.unsupported_format_error()
     _ = invocation.security  # prompts for the password before the threads start
     responses: SimpleQueue[_Health] = SimpleQueue()
+
+    def check_endpoint(endpoint: str) -> None:
+        responses.put(_check_health(invocation, endpoint))
+
     for endpoint in endpoints:
-        Thread(
-            target=lambda checked_endpoint=endpoint: responses.put(
-                _check_health(invocation, checked_endpoint)
-            ),
-            daemon=True,
-        ).start()
+        Thread(target=check_endpoint, args=(endpoint,), daemon=True).start()
     checks = [responses.get() for _ in endpoints]
     rows = [
         (check.endpoint, str(not check.error).lower(), check.took, check.error) for check in checks
@@ -135,8 +134,8 @@ def _health_object(result: _Health) -> dict[str, object]:
     return {**shown, "error": result.error} if result.error else shown
 
 
-def _health_fields(found: list[_Health]) -> Lines:
-    for check in found:
+def _health_fields(checks: list[_Health]) -> Lines:
+    for check in checks:
         yield f'"Endpoint" : {go_quote(check.endpoint)}'.encode()
         yield b'"Health" : ' + to_json(not check.error)
         yield f'"Took" : {check.took}'.encode()
@@ -189,8 +188,8 @@ def _status_row(endpoint: str, response: StatusResponse) -> tuple[str, ...]:
     )
 
 
-def _status_fields(found: list[tuple[str, StatusResponse]]) -> Lines:
-    for endpoint, response in found:
+def _status_fields(statuses: list[tuple[str, StatusResponse]]) -> Lines:
+    for endpoint, response in statuses:
         yield from header_fields(response.header)
         yield f'"Version" : {go_quote(response.version)}'.encode()
         yield b'"DBSize" : %d' % response.dbSize
@@ -201,9 +200,8 @@ def _status_fields(found: list[tuple[str, StatusResponse]]) -> Lines:
         yield b'"RaftAppliedIndex" : %d' % response.raftAppliedIndex
         yield f'"Errors" : [{" ".join(map(go_quote, response.errors))}]'.encode()
         yield f'"Endpoint" : {go_quote(endpoint)}'.encode()
-        if (
-            response.storageVersion
-        ):  # etcd 3.6 added these fields; printing them last keeps the other lines in place
+        # etcd 3.6 added these fields. Printing them last keeps the other lines in place.
+        if response.storageVersion:
             downgrade = response.downgradeInfo
             yield f'"StorageVersion" : {go_quote(response.storageVersion)}'.encode()
             yield b'"DBSizeInUse" : %d' % response.dbSizeInUse
@@ -241,8 +239,8 @@ def hashkv(invocation: Invocation) -> None:
         raise CtlError(failure)
 
 
-def _hash_fields(found: list[tuple[str, HashKVResponse]]) -> Lines:
-    for endpoint, response in found:
+def _hash_fields(hashes: list[tuple[str, HashKVResponse]]) -> Lines:
+    for endpoint, response in hashes:
         yield from header_fields(response.header)
         yield f'"Endpoint" : {go_quote(endpoint)}'.encode()
         yield b'"Hash" : %d' % response.hash

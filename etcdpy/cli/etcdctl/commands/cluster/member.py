@@ -65,11 +65,10 @@ def add(invocation: Invocation) -> None:
         b"Member %16x added to cluster %16x" % (response.member.ID, response.header.cluster_id)
     ]
     if invocation.output.format_name == "simple":
-        cluster = [
-            f"{name if member.ID == response.member.ID else member.name}={url}"
-            for member in response.members
-            for url in member.peerURLs
-        ]
+        cluster: list[str] = []
+        for member in response.members:
+            member_name = name if member.ID == response.member.ID else member.name
+            cluster += [f"{member_name}={url}" for url in member.peerURLs]
         lines = (
             "",
             f'ETCD_NAME="{name}"',

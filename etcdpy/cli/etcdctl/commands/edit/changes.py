@@ -63,8 +63,10 @@ class Change(NamedTuple):
 
     @property
     def sign(self) -> str:
-        """How a list of changes marks it."""
-        return "-" if self.value is None else "~" if self.before else "+"
+        """The mark of this change in a list: `-` for deleted, `~` for changed, `+` for added."""
+        if self.value is None:
+            return "-"
+        return "~" if self.before else "+"
 
     @property
     def expected_revision(self) -> int:
@@ -171,7 +173,8 @@ def try_batch(client: Client, batch: list[Change]) -> list[bytes]:
     modified = []
     for change, result in zip(batch, response.responses, strict=True):
         kvs = result.response_range.kvs if result.response_range else ()
-        if (kvs[0].mod_revision if kvs else 0) != change.expected_revision:
+        current_revision = kvs[0].mod_revision if kvs else 0
+        if current_revision != change.expected_revision:
             modified.append(change.key)
     if not modified:
         raise AssertionError("the transaction failed although no key has changed")

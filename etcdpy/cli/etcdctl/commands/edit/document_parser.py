@@ -164,8 +164,8 @@ def _decode(data: bytes) -> str:
 def _from_json(text: str) -> Tree:
     """Parse JSON, allowing comments and trailing commas. Raises: DocumentError."""
 
-    def blank_out(found: re.Match[str]) -> str:
-        return found[1] or " " * len(found[0])  # spaces keep the positions in errors correct
+    def blank_out(match: re.Match[str]) -> str:
+        return match[1] or " " * len(match[0])  # spaces keep the positions in errors correct
 
     text = _TRAILING_COMMAS.sub(blank_out, _COMMENTS.sub(blank_out, text))
     try:
@@ -216,9 +216,10 @@ def _find_hint(text: str, line_number: int) -> str:
     """Return the cause of an error that editors and copying introduce, for a 0-based line."""
     # The parser may notice the error one line late.
     lines = "\n".join(text.splitlines()[max(line_number - 1, 0) : line_number + 1])
-    return next(
-        (hint for pattern, hint in _HINTS.items() if re.search(pattern, lines, re.MULTILINE)), ""
-    )
+    for pattern, hint in _HINTS.items():
+        if re.search(pattern, lines, re.MULTILINE):
+            return hint
+    return ""
 
 
 def _tree_of(node: object, name: str, level: int) -> Tree:

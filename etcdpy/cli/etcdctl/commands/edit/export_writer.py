@@ -178,13 +178,13 @@ def quoted(text: str) -> str:
     )
 
 
-def _escape(found: re.Match[str]) -> str:
+def _escape(match: re.Match[str]) -> str:
     """Return the matched character, or its escape sequence if it is unprintable.
 
     Characters above U+FFFF stay unescaped: JSON would need a surrogate pair, which YAML does not
     combine, and none of them controls a terminal.
     """
-    char = found[0]
+    char = match[0]
     return char if char.isprintable() or ord(char) > 0xFFFF else f"\\u{ord(char):04x}"
 
 

@@ -62,7 +62,7 @@ class _Restore:
         self._is_lease_alive = dict[int, bool]()
 
     def plan(
-        self, wanted: Iterable[V3Key], stored: Iterator[KeyValue], found: Found[V3Key]
+        self, wanted: Iterable[V3Key], stored: Iterator[KeyValue], backup: Found[V3Key]
     ) -> None:
         """Decide about each key of the source. The keys of both sides are sorted."""
         report = self._report
@@ -72,7 +72,7 @@ class _Restore:
                 kv = next(stored, None)
             current = kv if kv and kv.key == saved.key else None
             lease = self._lease_for(saved.lease)
-            target = found.targets[saved.key] if found.targets else None
+            target = backup.targets[saved.key] if backup.targets else None
             left = target.left[:2] if target and target.left else None
             is_as_left = current is not None and left == (hash(current.value), current.lease)
             if current and (current.value, current.lease) == (saved.value, lease):
@@ -88,7 +88,7 @@ class _Restore:
                 else:
                     report.plan_addition(saved.key)
             if saved.key in self._planned and is_terminating(saved.value):
-                report.note_terminating(saved.key, found.marks.get(saved.key, saved.mod_revision))
+                report.note_terminating(saved.key, backup.marks.get(saved.key, saved.mod_revision))
 
     def write(self, wanted: Iterable[V3Key]) -> None:
         """Write the planned keys."""
@@ -96,10 +96,10 @@ class _Restore:
         for batch in batches(changes, self._limits):
             self._write_batch(batch)
 
-    def _change_of(self, one: V3Key) -> Change:
-        revision = self._planned[one.key]
-        before = KeyValue(key=one.key, mod_revision=revision) if revision else None
-        return Change(one.key, one.value, before, self._lease_for(one.lease))
+    def _change_of(self, saved: V3Key) -> Change:
+        revision = self._planned[saved.key]
+        before = KeyValue(key=saved.key, mod_revision=revision) if revision else None
+        return Change(saved.key, saved.value, before, self._lease_for(saved.lease))
 
     def _lease_for(self, lease: int) -> int:
         return 0 if self._drops_leases and not self._can_attach(lease) else lease

@@ -50,16 +50,12 @@ def check(invocation: Invocation) -> int:
     if invocation.options.text("write-out") == "json":
         print(to_json({"status": status, "problems": [problem.to_json() for problem in problems]}))
     elif problems:
-        print(
-            *(
-                f"{problem.severity.upper()}: {problem.text} [{problem.name}]"
-                for problem in problems
-            ),
-            sep="\n",
-        )
+        for problem in problems:
+            print(f"{problem.severity.upper()}: {problem.text} [{problem.name}]")
     else:
         names = ", ".join(problem.name for problem in all_problems)
-        print("OK: the cluster needs no attention" + (names and f" (accepted: {names})"))
+        suffix = f" (accepted: {names})" if names else ""
+        print(f"OK: the cluster needs no attention{suffix}")
     return _EXIT_CODES[status]
 
 
@@ -104,12 +100,10 @@ class _Survey:
             while count <= _REPEAT_COUNT:
                 if self._attempt(url, client, source) or time.monotonic() > self._deadline_s:
                     return
-                rows = (
-                    rows_of(last, "members")
-                    if isinstance(last := self._outcomes[url], dict)
-                    else []
-                )
-                count += all(row.get("error") != "not responding" for row in rows)
+                outcome = self._outcomes[url]
+                rows = rows_of(outcome, "members") if isinstance(outcome, dict) else []
+                if all(row.get("error") != "not responding" for row in rows):
+                    count += 1
                 time.sleep(_PAUSE_S)
 
     def _attempt(self, url: str, client: Client, source: ReportSource) -> bool:

@@ -118,13 +118,11 @@ def _explain_endpoints(invocation: Invocation) -> None:
 def render(report: Document) -> Iterator[str]:
     """Yield the lines for a report, whose fields may be missing or have any type."""
     members = sorted(rows_of(report, "members"), key=_name)
-    voter_count = sum(not member.get("is_learner") for member in members)
+    voters = [member for member in members if not member.get("is_learner")]
     size = f"size {count_of(report, 'size')}" if report.get("size") else "no fixed size"
-    down_count = sum(
-        member.get("state") == "down" and not member.get("is_learner") for member in members
-    )
+    down_count = sum(voter.get("state") == "down" for voter in voters)
     down = f", {down_count} down" if down_count else ""
-    yield f"Cluster {text_of(report, 'cluster_id')}: {size}, {voter_count} voting{down}"
+    yield f"Cluster {text_of(report, 'cluster_id')}: {size}, {len(voters)} voting{down}"
     # Scripts find the table on the third line, so this one is empty if the level is not reported.
     yield f"Feature level {count_of(report, 'feature_level')}" if "feature_level" in report else ""
     yield from lay_out(_COLUMNS, [_cells(member) for member in members], None)
@@ -139,11 +137,16 @@ def render(report: Document) -> Iterator[str]:
     if builds and is_terminal():
         notes.append(f"Package builds: {', '.join(builds)}")
     if notes:
-        yield from ("", *notes)
+        yield ""
+        yield from notes
     if others := advice_of(report, "other_problems"):
-        yield from ("", "Other problems:", *(f"- {text}" for text in others))
+        yield ""
+        yield "Other problems:"
+        yield from (f"- {text}" for text in others)
     if advice := advice_of(report):
-        yield from ("", "What to do:", *(f"- {text}" for text in advice))
+        yield ""
+        yield "What to do:"
+        yield from (f"- {text}" for text in advice)
 
 
 def _name(member: Document) -> str:

@@ -20,10 +20,11 @@ def find_problems(outcomes: Mapping[str, Outcome]) -> Iterator[Problem]:
     failures = [outcome for outcome in outcomes.values() if isinstance(outcome, Problem)]
     if any(map(_has_leader, reports.values())):
         failures = [failure._replace(cause=without_recovery(failure.cause)) for failure in failures]
-    clusters: list[list[str]] = []  # of endpoints, the best informed first
+    clusters: list[list[str]] = []  # the endpoints of each cluster, the best informed first
     for url in sorted(reports, key=lambda url: _knowledge(reports[url]), reverse=True):
-        if same := [urls for urls in clusters if _is_one_cluster(reports[urls[0]], reports[url])]:
-            same[0].append(url)
+        matches = [urls for urls in clusters if _is_one_cluster(reports[urls[0]], reports[url])]
+        if matches:
+            matches[0].append(url)
         else:
             clusters.append([url])
     if len(clusters) > 1:
@@ -51,20 +52,29 @@ def _responding(report: Document) -> set[str]:
     return {text_of(row, "id") for row in rows_of(report, "members") if not row.get("error")}
 
 
-def _is_one_cluster(one: Document, other: Document) -> bool:
-    """Cluster IDs and member IDs come from flags, so they can be equal. Store IDs are random."""
-    ours, theirs = (
-        {text_of(row, "id"): text_of(row, "store_id") for row in rows_of(report, "members")}
-        for report in (one, other)
-    )
-    if one.get("cluster_id") != other.get("cluster_id") or any(
-        store and theirs.get(member_id) not in (None, "", store)
-        for member_id, store in ours.items()
-    ):
+def _store_ids(report: Document) -> dict[str, str]:
+    """Return each member's store ID by member ID. It is empty if the report lacks it."""
+    return {text_of(row, "id"): text_of(row, "store_id") for row in rows_of(report, "members")}
+
+
+def _is_one_cluster(report: Document, other: Document) -> bool:
+    """Return whether two reports describe the same cluster.
+
+    Cluster IDs and member IDs come from flags, so two clusters can share them. Store IDs are
+    random, so they tell such clusters apart.
+    """
+    ours = _store_ids(report)
+    theirs = _store_ids(other)
+    if report.get("cluster_id") != other.get("cluster_id"):
         return False
-    # A report can be older than a new member, and a partition leaves no member in both views.
-    is_mutual = text_of(one, "member_id") in theirs and text_of(other, "member_id") in ours
-    return is_mutual or bool(_responding(one) & _responding(other))
+    for member_id, our_store_id in ours.items():
+        their_store_id = theirs.get(member_id)
+        if our_store_id and their_store_id and our_store_id != their_store_id:
+            return False
+    # Either test alone can fail: a report can be older than a new member, and during a partition
+    # no member responds to both sides.
+    is_mutual = text_of(report, "member_id") in theirs and text_of(other, "member_id") in ours
+    return is_mutual or bool(_responding(report) & _responding(other))
 
 
 def _describe_cluster(urls: list[str], report: Document) -> str:

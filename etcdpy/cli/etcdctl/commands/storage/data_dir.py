@@ -76,15 +76,14 @@ def copy(
     if not data_dir or not backup_dir:
         raise CtlError("backup needs --data-dir and --backup-dir")
     target = Path(backup_dir)
-    is_running = may_run and _is_in_use(data_dir)
-    with (
-        _running(data_dir, wal_dir)
-        if is_running
-        else stopped(data_dir, wal_dir, timeout_s) as source
-    ):
+    if may_run and _is_in_use(data_dir):
+        opening = _running(data_dir, wal_dir)
+    else:
+        opening = stopped(data_dir, wal_dir, timeout_s)
+    with opening as source:
         if target.exists() and not all(is_housekeeping(path.name) for path in target.iterdir()):
             raise CtlError(f"{target} is not empty")
-        wal_path = backup_wal_dir and normpath(backup_wal_dir)
+        wal_path = normpath(backup_wal_dir) if backup_wal_dir else ""
         copy_store(source, normpath(backup_dir), wal_path, OsFiles())
 
 

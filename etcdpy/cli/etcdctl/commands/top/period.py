@@ -40,9 +40,9 @@ def read_limits(invocation: Invocation) -> tuple[int, int]:
     until = options.text("until")
     since_ms = _parse("since", options.text("since"), now_ms)
     until_ms = 0 if until in ("", "now") else _parse("until", until, now_ms)
-    first_ms, last_ms = (
-        limit_ms if limit_ms > 0 else now_ms + limit_ms for limit_ms in (since_ms, until_ms)
-    )
+    # A positive limit is an absolute time, and any other is relative to now.
+    first_ms = since_ms if since_ms > 0 else now_ms + since_ms
+    last_ms = until_ms if until_ms > 0 else now_ms + until_ms
     if first_ms >= last_ms:
         raise ArgumentsError(f"--since must be before {'--until' if until_ms else 'now'}")
     return since_ms, until_ms
@@ -80,7 +80,8 @@ def render(report: Document, sort: str) -> list[str]:
         member_id = text_of(gap, "member_id")
         until = f"before {_time(gap, 'until_ms')}" if gap.get("until_ms") else "to contribute"
         lines.append(f"Member {names.get(member_id) or member_id} has no records {until}")
-    lines += [*(line.text for line in render_text(report, sort)), ""]
+    lines += [line.text for line in render_text(report, sort)]
+    lines.append("")
     if not deletions:
         return [*lines, "No large deletions were recorded."]
     lines += lay_out(_COLUMNS, [_cells(deletion) for deletion in deletions], None)

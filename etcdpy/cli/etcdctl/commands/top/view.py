@@ -50,7 +50,9 @@ def count_of(row: Document, name: str) -> str:
 
 def _decimal(row: Document, name: str) -> str:
     number = find_number(row, name)
-    return "-" if number is None else f"{number:.{1 if 0 < number < 100 else 0}f}"
+    if number is None:
+        return "-"
+    return f"{number:.1f}" if 0 < number < 100 else f"{number:.0f}"
 
 
 def _size(row: Document, name: str) -> str:
