@@ -91,11 +91,14 @@ def usable_urls(members: Iterable[Member], given: Sequence[Endpoint]) -> list[st
     kinds = {endpoint.is_tls for endpoint in given}
     may_be_local = any(map(_is_local, given))
     urls = []
-    for url in (url for member in members if not member.is_learner for url in member.client_urls):
-        with suppress(ValueError):
-            endpoint = Endpoint.parse(url)
-            if endpoint.is_tls in kinds and (may_be_local or not _is_local(endpoint)):
-                urls.append(url)
+    for member in members:
+        if member.is_learner:
+            continue
+        for url in member.client_urls:
+            with suppress(ValueError):
+                endpoint = Endpoint.parse(url)
+                if endpoint.is_tls in kinds and (may_be_local or not _is_local(endpoint)):
+                    urls.append(url)
     return urls
 
 

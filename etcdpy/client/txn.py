@@ -301,10 +301,8 @@ def _describe_request(request: V3Request | None) -> str:
         lease = f", lease={request.lease}" if request.lease else ""
         return f"Put({request.key!r}, {request.value!r}{lease})"
     if isinstance(request, messages.TxnRequest):
-        success, failure = (
-            ", ".join(map(_describe_request, branch))
-            for branch in (request.success, request.failure)
-        )
+        success = ", ".join(map(_describe_request, request.success))
+        failure = ", ".join(map(_describe_request, request.failure))
         compare = [Compare(message) for message in request.compare]
         return f"Txn(compare={compare}, success=[{success}], failure=[{failure}])"
     assert isinstance(request, KeyRangeRequest)

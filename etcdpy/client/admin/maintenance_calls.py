@@ -117,7 +117,8 @@ async def disarm(runtime: Runtime, alarm: Alarm | None, timeout: float | None) -
         raise ValueError(f"an alarm's kind is 'NOSPACE' or 'CORRUPT', got {alarm.kind!r}")
     end_s = monotonic() + runtime.resolve_timeout_s(timeout)
     ended = []
-    for active_alarm in await runtime.run(alarms(), timeout) if alarm is None else [alarm]:
+    active_alarms = await runtime.run(alarms(), timeout) if alarm is None else [alarm]
+    for active_alarm in active_alarms:
         request = maintenance.AlarmRequest(
             action=_ALARM_ACTIONS.index("DEACTIVATE"),
             memberID=to_member_id(active_alarm.member_id),

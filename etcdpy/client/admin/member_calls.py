@@ -81,5 +81,7 @@ def _to_urls(urls: str | Sequence[str]) -> list[str]:
     return [url.strip() for url in items]
 
 
-def _public(one: cluster.Member) -> Member:
-    return Member(one.ID, one.name, tuple(one.peerURLs), tuple(one.clientURLs), one.isLearner)
+def _public(member: cluster.Member) -> Member:
+    return Member(
+        member.ID, member.name, tuple(member.peerURLs), tuple(member.clientURLs), member.isLearner
+    )

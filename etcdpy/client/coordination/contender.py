@@ -215,7 +215,8 @@ class Contender:
 
     def enter_block(self, generator: FrameType | None = None) -> None:
         """Note that the caller has entered the `with` block of an election."""
-        _blocks.set((*(block for block in _blocks.get() if block.is_open), _Block(self, generator)))
+        open_blocks = [block for block in _blocks.get() if block.is_open]
+        _blocks.set((*open_blocks, _Block(self, generator)))
 
     async def resign_on_exit(
         self, error: BaseException | None, generator: FrameType | None = None
@@ -303,8 +304,11 @@ class Contender:
     def _identify(self) -> _Caller:
         callers = _callers.get()
         runner = self._runtime.current()
-        if (caller := next((known for known in callers if known.runner() is runner), None)) is None:
-            _callers.set((*callers[-1:], caller := _Caller(ref(runner))))
+        for known in callers:
+            if known.runner() is runner:
+                return known
+        caller = _Caller(ref(runner))
+        _callers.set((*callers[-1:], caller))
         return caller
 
     def _leave(self) -> None:
@@ -315,8 +319,10 @@ class Contender:
         occupant.left.set()
 
     def _find_block(self) -> _Block | None:
-        blocks = reversed(_blocks.get())
-        return next((block for block in blocks if block.contender is self and block.is_open), None)
+        for block in reversed(_blocks.get()):
+            if block.contender is self and block.is_open:
+                return block
+        return None
 
     async def _contend(
         self, facade: object, value: bytes, end_s: float, timeout_s: float | None

@@ -16,7 +16,12 @@ class Holder:
         self._contender = contender
 
     def __repr__(self) -> str:
-        state = "lost" if self.is_lost else "held" if self._is_held() else "not held"
+        if self.is_lost:
+            state = "lost"
+        elif self._is_held():
+            state = "held"
+        else:
+            state = "not held"
         return f"<{type(self).__name__}: {self._contender.title}, {state}>"
 
     @property

@@ -114,7 +114,5 @@ class Observer:
             self._unread.append(leader)
 
 
-def _public(one: messages.KeyValue) -> KeyValue:
-    return KeyValue(
-        one.key, one.value, one.create_revision, one.mod_revision, one.version, one.lease
-    )
+def _public(kv: messages.KeyValue) -> KeyValue:
+    return KeyValue(kv.key, kv.value, kv.create_revision, kv.mod_revision, kv.version, kv.lease)

@@ -143,8 +143,10 @@ class Attempt:
                 raise
 
     def _find_foreign(self, kvs: Iterable[KeyValue]) -> bytes | None:
-        foreign = (kv for kv in kvs if kv.key != contention.key_of(self._name, kv.lease))
-        return next((kv.key for kv in foreign), None)
+        for kv in kvs:
+            if kv.key != contention.key_of(self._name, kv.lease):
+                return kv.key
+        return None
 
     def _report_foreign(self, kvs: Iterable[KeyValue]) -> None:
         if (key := self._find_foreign(kvs)) is not None:

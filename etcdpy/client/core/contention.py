@@ -66,7 +66,8 @@ def read_enqueued(name: bytes, lease_id: int, response: TxnResponse) -> tuple[Ti
     existing = response.responses[0].response_range
     revision = existing.kvs[0].create_revision if existing else response.header.revision
     key = key_of(name, lease_id)
-    return Ticket(key, revision), any(kv.key == key for kv in read_oldest(response))
+    is_owner = any(kv.key == key for kv in read_oldest(response))
+    return Ticket(key, revision), is_owner
 
 
 def read_oldest(response: TxnResponse) -> Sequence[KeyValue]:
