@@ -73,8 +73,13 @@ class _Restore:
             current = kv if kv and kv.key == saved.key else None
             lease = self._lease_for(saved.lease)
             target = backup.targets[saved.key] if backup.targets else None
-            left = target.left[:2] if target and target.left else None
-            is_as_left = current is not None and left == (hash(current.value), current.lease)
+            left = target.left if target else None  # the key as the undone request left it
+            is_as_left = (
+                current is not None
+                and left is not None
+                and left.digest == hash(current.value)
+                and left.limit == current.lease
+            )
             if current and (current.value, current.lease) == (saved.value, lease):
                 report.unchanged += 1
             elif not (target and target.doubt) and not self._can_attach(lease):
