@@ -129,7 +129,9 @@ class Server(ServerState):
             await self._acceptor.close()
         await self._drain(drain_s if self.is_ready else 0.0)
         connections = list(self._connections)
-        transports = [c.transport for c in connections if c.transport is not None]
+        transports = [
+            connection.transport for connection in connections if connection.transport is not None
+        ]
         for connection in connections:
             connection.abort()
         tasks = list(self._tasks)
@@ -147,7 +149,11 @@ class Server(ServerState):
         while True:
             for connection in serving:  # repeated, because a pending request may become a stream
                 connection.end_streams()
-            serving = [c for c in serving if c.has_pending_request and _is_open(c.transport)]
+            serving = [
+                connection
+                for connection in serving
+                if connection.has_pending_request and _is_open(connection.transport)
+            ]
             if not serving or self.loop.time() >= deadline_s:
                 return
             await sleep(_DRAIN_INTERVAL_S)

@@ -170,7 +170,7 @@ class Client:
         for protocol in self._protocols:
             if protocol.connection.can_begin:
                 return protocol
-        for protocol in [one for one in self._protocols if not one.connection.has_calls]:
+        for protocol in [known for known in self._protocols if not known.connection.has_calls]:
             self._protocols.remove(protocol)
             protocol.close()
             self._keepalive_params = self._keepalive_params and self._keepalive_params.after(

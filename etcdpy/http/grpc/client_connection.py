@@ -304,8 +304,8 @@ class ClientConnection:
     def _handle_window(self, call: ClientCall | None, size: int, *, is_for_all: bool) -> None:
         if is_for_all:
             self._window += size
-            for one in list(self._calls.values()):
-                self._pump(one)
+            for open_call in list(self._calls.values()):
+                self._pump(open_call)
         elif call is not None:
             call.window += size
             self._pump(call)

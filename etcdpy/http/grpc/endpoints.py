@@ -29,10 +29,10 @@ class Endpoint(NamedTuple):
     @staticmethod
     def parse(text: str, *, has_tls: bool = False) -> "Endpoint":
         """Parse a URL, or `host:port`, which uses TLS if `has_tls`. Raises: ValueError."""
-        scheme, found, rest = text.partition("://")
-        if not found and text.startswith(("unix:", "unixs:")):
-            scheme, found, rest = text.partition(":")
-        if not found:
+        scheme, separator, rest = text.partition("://")
+        if not separator and text.startswith(("unix:", "unixs:")):
+            scheme, separator, rest = text.partition(":")
+        if not separator:
             scheme = "https" if has_tls else "http"
             rest = text
         is_tls = _SCHEMES.get(scheme.lower())
@@ -42,8 +42,8 @@ class Endpoint(NamedTuple):
             return Endpoint("localhost", path=rest, is_tls=is_tls)
         # Like etcd's client, ignore a URL's user info, path, query and fragment.
         authority = rest.partition("#")[0].partition("?")[0].partition("/")[0]
-        host, port = split_host_port(authority.rpartition("@")[2] if found else authority)
-        if found:
+        host, port = split_host_port(authority.rpartition("@")[2] if separator else authority)
+        if separator:
             host = host.replace("%25", "%", 1)  # before an IPv6 zone
         elif not (port := port.removeprefix("+")).isdigit():
             with suppress(OSError, ValueError):
@@ -69,11 +69,11 @@ class Endpoint(NamedTuple):
 
 def usable_endpoints(texts: Iterable[str]) -> dict[str, Endpoint]:
     """Parse the entries of `--endpoints` or its variable. Like etcd's client, skip invalid ones."""
-    found = {}
+    endpoints = {}
     for text in map(str.strip, texts):
         with suppress(ValueError):
-            found[text] = Endpoint.parse(text)
-    return found
+            endpoints[text] = Endpoint.parse(text)
+    return endpoints
 
 
 def describe_failure(endpoint: Endpoint, error: OSError) -> str:

@@ -300,8 +300,8 @@ def _handle_timeout(head: Head, value: bytes) -> None:
 
 def _first_bad(value: bytes) -> int:
     """Return the offset of the first byte that is not base64, or else of the last byte."""
-    found = _NOT_BASE64(value)
-    return len(value) - 1 if found is None else found.start()
+    bad_byte = _NOT_BASE64(value)
+    return len(value) - 1 if bad_byte is None else bad_byte.start()
 
 
 def _quote(value: bytes) -> str:

@@ -108,9 +108,9 @@ class ChunkReader:
         A client can send millions of small chunks, so this path must be cheap.
         """
         match = _PLAIN_SIZE.match
-        while (found := match(data, position)) is not None:
-            begin = found.end()
-            end = begin + int(found[1], 16)
+        while (size_line := match(data, position)) is not None:
+            begin = size_line.end()
+            end = begin + int(size_line[1], 16)
             if end == begin or data[end : end + 2] != b"\r\n":
                 break
             parts.append(data[begin:end])

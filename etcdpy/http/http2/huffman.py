@@ -62,10 +62,10 @@ def decompress(data: bytes) -> bytes:
         bits = bits << 8 | byte
         count += 8
         while count >= _SHORT_BITS:
-            found = _SHORT[bits >> (count - _SHORT_BITS)]
-            if found:
-                count -= found & 0xFF
-                text.append(found >> 8)
+            symbol_and_size = _SHORT[bits >> (count - _SHORT_BITS)]
+            if symbol_and_size:
+                count -= symbol_and_size & 0xFF
+                text.append(symbol_and_size >> 8)
             else:
                 size = _long_size(bits, count)
                 if not size:
@@ -75,11 +75,11 @@ def decompress(data: bytes) -> bytes:
             bits &= (1 << count) - 1
     while 0 < count < _SHORT_BITS:  # the last short codes, then padding of 1 bits
         spare = _SHORT_BITS - count
-        found = _SHORT[bits << spare | (1 << spare) - 1]
-        if not found or found & 0xFF > count:
+        symbol_and_size = _SHORT[bits << spare | (1 << spare) - 1]
+        if not symbol_and_size or symbol_and_size & 0xFF > count:
             break
-        count -= found & 0xFF
-        text.append(found >> 8)
+        count -= symbol_and_size & 0xFF
+        text.append(symbol_and_size >> 8)
         bits &= (1 << count) - 1
     if count >= _SHORT_BITS or bits != (1 << count) - 1:
         raise ValueError("malformed Huffman code")

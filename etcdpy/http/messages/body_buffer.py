@@ -228,22 +228,22 @@ class Body:
         Raises: asyncio.IncompleteReadError if the body is shorter, BodyError if it is truncated or
             malformed.
         """
-        taken: list[bytes | memoryview] = []
+        parts: list[bytes | memoryview] = []
         left = count
         while left:
             await self.wait_readable()
             if not self._parts:
                 if self.error_text:
                     raise BodyError(self.error_text)
-                raise asyncio.IncompleteReadError(b"".join(taken), count)
+                raise asyncio.IncompleteReadError(b"".join(parts), count)
             part = self._parts.pop(0)
             if len(part) > left:
                 self._parts.insert(0, memoryview(part)[left:])
                 part = memoryview(part)[:left]
-            taken.append(part)
+            parts.append(part)
             left -= len(part)
             self._make_room(len(part))
-        return b"".join(taken)
+        return b"".join(parts)
 
     async def wait_buffered(self) -> bool:
         """Wait until the body has ended or the buffer is full; return whether it has ended."""

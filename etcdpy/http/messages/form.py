@@ -122,10 +122,10 @@ def _check_parameters(text: bytes) -> None:
     """Raise FormError unless `text` is a list of `; name=value`, with an optional final `;`."""
     seen: dict[bytes, bytes] = {}
     position = 0
-    while found := _PARAMETER.match(text, position):
-        value = found[2].strip(b'"')
-        if seen.setdefault(found[1].lower(), value) != value:
+    while parameter := _PARAMETER.match(text, position):
+        value = parameter[2].strip(b'"')
+        if seen.setdefault(parameter[1].lower(), value) != value:
             raise FormError(b"mime: duplicate parameter name")
-        position = found.end()
+        position = parameter.end()
     if text[position:].strip() not in (b"", b";"):
         raise FormError(b"mime: invalid media parameter")

@@ -165,7 +165,11 @@ class Pool:
     def list_waits(self) -> list[Wait]:
         """Return an entry for each claim that waits, for monitoring."""
         now_s = monotonic()
-        waiting = (item for one in self._accounts.values() for item in one.waiting.items())
+        waiting = (
+            claim_and_time
+            for account in self._accounts.values()
+            for claim_and_time in account.waiting.items()
+        )
         return [Wait(claim.client, 1, now_s - since_s) for claim, since_s in waiting]
 
     def _fits_connection(self, claim: Claim) -> bool:
@@ -228,7 +232,7 @@ class Pool:
         changed, self._changed = self._changed, {}
         if self._offers_reserve:
             self._offers_reserve = False
-            changed = {one: None for one in self._accounts.values() if one.waiting}
+            changed = {account: None for account in self._accounts.values() if account.waiting}
         for account in changed:
             self._queue(account)
         while self._next is not None or self._turns:
@@ -258,9 +262,9 @@ class Pool:
         self.check_count = self.check_count + 1
         # Measure all first, because a reset can look like progress of its connection.
         stalled = [
-            one.holder
-            for one in self._granted
-            if one.holder is not None and one.stall.check(one.holder.find_stall()) >= STALL_S
+            claim.holder
+            for claim in self._granted
+            if claim.holder is not None and claim.stall.check(claim.holder.find_stall()) >= STALL_S
         ]
         for holder in stalled if self._next is not None else ():
             self._resets.add()

@@ -74,7 +74,9 @@ class ReadSlots:
     def list_waits(self) -> list[Wait]:
         """Return an entry for each read that waits, for monitoring."""
         now_s = monotonic()
-        return [Wait(self._clients[one], 1, now_s - at_s) for one, at_s in self.waiting.items()]
+        return [
+            Wait(self._clients[reader], 1, now_s - at_s) for reader, at_s in self.waiting.items()
+        ]
 
     def _serve_soon(self) -> None:
         if self.waiting and not self._is_serve_due:
@@ -83,7 +85,9 @@ class ReadSlots:
 
     def _serve(self) -> None:
         self._is_serve_due = False
-        self._working -= {one for one in self._working - self._long if one.find_stall() is not None}
+        self._working -= {
+            reader for reader in self._working - self._long if reader.find_stall() is not None
+        }
         granted = []
         while (reader := self._find_next()) is not None:
             del self.waiting[reader]
@@ -98,7 +102,7 @@ class ReadSlots:
         """Return the oldest read of the clients without a slot, or else of all, if it may work."""
         if len(self._working) >= 2 * SLOTS_MAX:
             return None
-        served = {self._clients[one] for one in self._working}
-        waiting = [one for one in self._clients if one in self.waiting]
+        served = {self._clients[reader] for reader in self._working}
+        waiting = [reader for reader in self._clients if reader in self.waiting]
         oldest = waiting[0] if waiting and len(self._working) < SLOTS_MAX else None
-        return next((one for one in waiting if self._clients[one] not in served), oldest)
+        return next((reader for reader in waiting if self._clients[reader] not in served), oldest)

@@ -45,7 +45,7 @@ class ResponseMemory:
 
     def list_waits(self) -> list[Wait]:
         """Return an entry for each read that waits for memory or for a slot."""
-        return [one for pool in self.pools for one in pool.list_waits()] + self.slots.list_waits()
+        return [wait for pool in self.pools for wait in pool.list_waits()] + self.slots.list_waits()
 
 
 class Grant:

@@ -86,13 +86,13 @@ def rejecting_connections(listeners: Iterable[Listener]) -> Iterator[None]:
     """Close all incoming connections during the block, so that clients do not wait in vain."""
     loop = running_loop()
     sockets = [listener.socket for listener in listeners]
-    for each in sockets:
-        loop.add_reader(each, _reject_one, each)
+    for sock in sockets:
+        loop.add_reader(sock, _reject_one, sock)
     try:
         yield
     finally:
-        for each in sockets:
-            loop.remove_reader(each)
+        for sock in sockets:
+            loop.remove_reader(sock)
 
 
 def _reject_one(listener: socket.socket) -> None:
@@ -175,8 +175,8 @@ def _resolve_localhost() -> tuple[socket.AddressFamily, str]:
     If the name does not resolve, use the loopback address (RFC 6761, section 6.3).
     """
     try:
-        found = socket.getaddrinfo("localhost", None, type=socket.SOCK_STREAM)
+        addresses = socket.getaddrinfo("localhost", None, type=socket.SOCK_STREAM)
     except OSError:
         return socket.AF_INET, "127.0.0.1"
-    family, *_, address = min(found, key=lambda entry: entry[0] != socket.AF_INET)
+    family, *_, address = min(addresses, key=lambda info: info[0] != socket.AF_INET)
     return family, str(address[0])

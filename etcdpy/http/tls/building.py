@@ -76,7 +76,7 @@ def client_context(settings: TlsSettings, *, is_blocking: bool = False) -> ssl.S
     context.make_unverified = partial(client_context, settings._replace(is_self_signed=True))
     if not is_blocking:
         context.load_verifier()
-    elif any(_BASIC_CONSTRAINTS not in each for each in context.load_authorities()):
+    elif any(_BASIC_CONSTRAINTS not in authority for authority in context.load_authorities()):
         # Only in strict mode does OpenSSL reject such a CA, and so leave the decision to our
         # verifier. For other CAs, that mode would cause many needless second connections.
         context.verify_flags |= ssl.VERIFY_X509_STRICT

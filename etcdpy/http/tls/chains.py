@@ -57,7 +57,9 @@ class TrustStore:
         Raises: ssl.SSLCertVerificationError.
         """
         known = self._cache.get(presented)
-        if known is not None and all(_is_in_validity_period(each, now_s) for each in known.chain):
+        if known is not None and all(
+            _is_in_validity_period(certificate, now_s) for certificate in known.chain
+        ):
             return known
         try:
             certificates = tuple(map(parse_certificate, presented))
@@ -82,7 +84,7 @@ class TrustStore:
         for chain in [(leaf,)] if self._has(leaf) else search.extend((leaf,)):
             if not has_valid_policies(chain):
                 reason = RejectionReason.POLICY
-            elif not all(each.allows(self.usage) for each in chain):
+            elif not all(certificate.allows(self.usage) for certificate in chain):
                 reason = RejectionReason.USAGE
             elif not has_permitted_names(chain):
                 reason = RejectionReason.NAME_CONSTRAINT
@@ -110,14 +112,20 @@ class _ChainSearch:
         for root in self.roots.get(name, ()):
             if self._is_issuer(root, chain):
                 yield (*chain, root)
-        for each in self.intermediates:
-            if each.subject == name and self._is_issuer(each, chain) and each.is_ca:
-                yield from self.extend((*chain, each))
+        for intermediate in self.intermediates:
+            if (
+                intermediate.subject == name
+                and self._is_issuer(intermediate, chain)
+                and intermediate.is_ca
+            ):
+                yield from self.extend((*chain, intermediate))
 
     def _is_issuer(self, issuer: Certificate, chain: Chain) -> bool:
         """Return whether a certificate is a valid issuer of the last one in a chain."""
         self.checks_count += 1
-        if self.checks_count > SIGNATURE_CHECKS_MAX or any(_is_same(issuer, one) for one in chain):
+        if self.checks_count > SIGNATURE_CHECKS_MAX or any(
+            _is_same(issuer, certificate) for certificate in chain
+        ):
             return False
         if not issuer.can_sign or not is_signed_by(chain[-1], issuer):
             return False

@@ -82,7 +82,7 @@ class CheckedContext(ssl.SSLContext):
         """Return one end of a connection. A client verifies `host`; `protocols` are for ALPN."""
         self.set_alpn_protocols(protocols)
         host = host and host.removesuffix(".")  # Go rejects a server name with a final dot
-        made = self.wrap_bio(incoming, outgoing, self.verifier.is_server, host)
-        assert isinstance(made, CheckedObject)
-        made.verifier = self.verifier
-        return made
+        ssl_object = self.wrap_bio(incoming, outgoing, self.verifier.is_server, host)
+        assert isinstance(ssl_object, CheckedObject)
+        ssl_object.verifier = self.verifier
+        return ssl_object

@@ -29,11 +29,13 @@ def has_permitted_names(chain: Sequence[Certificate]) -> bool:
 def _is_permitted(name: Name, authority: Certificate) -> bool:
     if name.kind != NameKind.IP and _find_domain(name) is None:
         return False
-    permitted = [each.value for each in authority.permitted if each.kind == name.kind]
-    excluded = [each.value for each in authority.excluded if each.kind == name.kind]
+    permitted = [subtree.value for subtree in authority.permitted if subtree.kind == name.kind]
+    excluded = [subtree.value for subtree in authority.excluded if subtree.kind == name.kind]
     if permitted and not any(_is_within(name, constraint) for constraint in permitted):
         return False
-    return not any(_is_within(name, each) or _covers(name, each) for each in excluded)
+    return not any(
+        _is_within(name, constraint) or _covers(name, constraint) for constraint in excluded
+    )
 
 
 def _find_domain(name: Name) -> bytes | None:

@@ -51,7 +51,9 @@ class Engine:
         self.context = context = SSL.Context(SSL.TLS_METHOD)
         context.set_min_proto_version(model.minimum_version)
         context.set_max_proto_version(max(model.maximum_version, 0))  # 0 is the newest
-        ciphers = [each["name"] for each in model.get_ciphers() if each["protocol"] != "TLSv1.3"]
+        ciphers = [
+            cipher["name"] for cipher in model.get_ciphers() if cipher["protocol"] != "TLSv1.3"
+        ]
         context.set_cipher_list(":".join([*ciphers, "@SECLEVEL=2"]).encode())
         context.set_options(
             SSL.OP_NO_RENEGOTIATION

@@ -26,12 +26,22 @@ def read_expiries(cert_file: str, ca_file: str = "") -> dict[str, float]:
         # etcdctl, which passes no CA, must work without the `cryptography` package.
         from etcdpy.http.tls.signatures import is_signed_by  # noqa: PLC0415
 
-        issuers = [one for one in authorities if any(one.subject == c.issuer for c in chain)]
+        issuers = [
+            authority
+            for authority in authorities
+            if any(authority.subject == certificate.issuer for certificate in chain)
+        ]
         # A CA's successor often has the same name.
-        signers = [one for one in issuers if any(is_signed_by(c, one) for c in chain)]
-        expiries[ca_file] = max(one.not_after_s for one in signers or issuers or authorities)
+        signers = [
+            authority
+            for authority in issuers
+            if any(is_signed_by(certificate, authority) for certificate in chain)
+        ]
+        expiries[ca_file] = max(
+            authority.not_after_s for authority in signers or issuers or authorities
+        )
     if chain:
-        expiries[cert_file] = min(one.not_after_s for one in chain)
+        expiries[cert_file] = min(certificate.not_after_s for certificate in chain)
     return expiries
 
 
@@ -44,15 +54,15 @@ def describe_expiry(path: str, expiry_s: float) -> str:
 
 
 def _find_issuer(chain: list[Certificate], candidates: list[Certificate]) -> Certificate | None:
-    issuers = [one for one in candidates if one.subject == chain[-1].issuer]
-    return max(issuers, key=lambda one: one.not_after_s, default=None)
+    issuers = [candidate for candidate in candidates if candidate.subject == chain[-1].issuer]
+    return max(issuers, key=lambda issuer: issuer.not_after_s, default=None)
 
 
 def read_certificates(path: str) -> list[Certificate]:
     """Return the valid certificates in a file, or none if it cannot be read."""
-    found = []
+    certificates = []
     with contextlib.suppress(TlsError):
         for der in decode_authorities(read(path)) if path else ():
             with contextlib.suppress(ValueError):
-                found.append(parse_certificate(der))
-    return found
+                certificates.append(parse_certificate(der))
+    return certificates

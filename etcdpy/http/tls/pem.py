@@ -105,12 +105,12 @@ def extract_ca_certificates(content: bytes) -> str:
 
 def decode_authorities(content: bytes) -> list[bytes]:
     """Return the distinct certificates in a PEM file as DER, and skip damaged blocks."""
-    found: dict[bytes, None] = {}
+    authorities: dict[bytes, None] = {}
     for block in _BLOCK.finditer(content.removeprefix(_BYTE_ORDER_MARK)):
         if block[1] in _AUTHORITIES:
             with contextlib.suppress(ValueError):
-                found[base64.b64decode(block[0].split(b"-----")[2])] = None
-    return list(found)
+                authorities[base64.b64decode(block[0].split(b"-----")[2])] = None
+    return list(authorities)
 
 
 def describe_no_authority(path: str, content: bytes) -> str:

@@ -40,16 +40,16 @@ class ReloadingValue(Generic[_T]):
 
     def _stat(self) -> tuple[tuple[int, int, int, int], ...]:
         """Return each file's inode, size, ctime (for its owner and mode) and mtime, or zeros."""
-        found = []
+        stamps = []
         for path in self._paths:
             try:
                 stat = os.stat(path)
             except OSError:
-                found.append((0, 0, 0, 0))
+                stamps.append((0, 0, 0, 0))
             else:
                 ctime_ns = stat.st_ctime_ns if self._sees_mode else 0
-                found.append((stat.st_ino, stat.st_size, ctime_ns, stat.st_mtime_ns))
-        return tuple(found)
+                stamps.append((stat.st_ino, stat.st_size, ctime_ns, stat.st_mtime_ns))
+        return tuple(stamps)
 
 
 def _is_mtime_reliable(stamp: tuple[tuple[int, int, int, int], ...]) -> bool:

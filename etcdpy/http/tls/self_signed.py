@@ -45,9 +45,9 @@ def make_self_signed(directory: Path, addresses: Sequence[str], years: int = 1) 
 
     Raises: ConfigError if the certificate cannot be generated.
     """
-    made = SelfSigned(directory / "cert.pem", directory / "key.pem")
-    if made.cert.exists() and made.key.exists():
-        return made
+    files = SelfSigned(directory / "cert.pem", directory / "key.pem")
+    if files.cert.exists() and files.key.exists():
+        return files
     if years <= 0:
         raise ConfigError("selfSignedCertValidity is invalid,it should be greater than 0")
     hosts = []
@@ -56,11 +56,11 @@ def make_self_signed(directory: Path, addresses: Sequence[str], years: int = 1) 
             hosts.append(split_host_port(address).host)
     try:
         make_private_directory(directory)
-        _write(made, hosts, years * YEAR)
+        _write(files, hosts, years * YEAR)
     except OSError as error:
         raise ConfigError(f"could not get certs ({error.filename}: {reason_of(error)})") from error
-    log.info("created the self-signed certificate %s", made.cert)
-    return made
+    log.info("created the self-signed certificate %s", files.cert)
+    return files
 
 
 def _write(made: SelfSigned, hosts: Sequence[str], valid_for: datetime.timedelta) -> None:

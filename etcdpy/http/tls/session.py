@@ -97,7 +97,7 @@ class Session:
             raise rejection(RejectionReason.MALFORMED, "no certificate was presented")
         # OpenSSL lists the leaf in a server's chain, but not in a client's.
         shown = [leaf, *(connection.get_peer_cert_chain() or [])]
-        presented = tuple(dict.fromkeys(der_of(each) for each in shown))
+        presented = tuple(dict.fromkeys(der_of(certificate) for certificate in shown))
         self._verified = self._engine.verifier.verify(presented, self._host)
         self._outgoing.write(drain(connection))
         self._records = Records(connection)

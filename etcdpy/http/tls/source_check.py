@@ -48,7 +48,7 @@ async def describe_own_mismatch(cert_file: str, source: str, host: str) -> str:
         with suppress(OSError):  # which includes the timeout
             async with asyncio.timeout(_OWN_TIMEOUT_S):
                 sources = [source] if source else _find_sources(await resolve(host))
-                if sources and all([await describe_source_mismatch(names, one) for one in sources]):
+                if sources and all([await describe_source_mismatch(names, ip) for ip in sources]):
                     return (
                         f"this member dials from {' or '.join(sources)}, but its certificate"
                         f" {cert_file} is valid only for {', '.join((*names.ips, *names.hosts))}"
@@ -116,7 +116,7 @@ def _query_first_name(ip: str) -> list[str]:
 
 def _query_all_names(ip: str) -> list[str]:
     """Return the names in the hosts file or, if it has none, all PTR records, as Go does."""
-    if listed := [name for each, name in read_hosts() if each == ip]:
+    if listed := [name for listed_ip, name in read_hosts() if listed_ip == ip]:
         return listed
     # Few members get here, so dnspython is not preloaded. If it fails to load, the peer retries.
     with suppress(ImportError):

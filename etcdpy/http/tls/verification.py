@@ -81,7 +81,11 @@ class ClientVerifier:
         error_text = error_text or self._restrictions.describe_revocation(presented)
         if error_text:
             raise CertificateRejectedError(error_text, leaf)
-        return tuple(each.names.common_name for each in chain) if settings.client_cert_auth else ()
+        return (
+            tuple(certificate.names.common_name for certificate in chain)
+            if settings.client_cert_auth
+            else ()
+        )
 
 
 def describe_handshake_error(error: BaseException) -> str:

@@ -126,24 +126,24 @@ def _parse(der: bytes) -> Certificate:
     def listed(oid: str) -> list[Element]:
         return single(values[oid]).children() if oid in values else []
 
-    names = tuple(Name(each.tag, each.content) for each in listed(_Id.ALTERNATIVE_NAMES))
+    names = tuple(Name(name.tag, name.content) for name in listed(_Id.ALTERNATIVE_NAMES))
     names = tuple(name for name in names if name.kind in _NAME_KINDS)
     expect(all(name.kind == NameKind.IP or name.value.isascii() for name in names))
     for name in names:
         if name.kind == NameKind.URI:
             name_syntax.parse_uri_host(name.value)
-    basic = {each.tag: each for each in listed(_Id.BASIC_CONSTRAINTS)}
+    basic = {field.tag: field for field in listed(_Id.BASIC_CONSTRAINTS)}
     is_ca = Tag.BOOLEAN in basic and basic[Tag.BOOLEAN].boolean()
-    subtrees = {each.tag: _subtrees(each) for each in listed(_Id.NAME_CONSTRAINTS)}
+    subtrees = {field.tag: _subtrees(field) for field in listed(_Id.NAME_CONSTRAINTS)}
     permitted = subtrees.get(0xA0, ())
     excluded = subtrees.get(0xA1, ())
     expect(_Id.NAME_CONSTRAINTS not in values or bool(permitted or excluded))
     understood = set(_Id)
     if not names:
         understood.remove(_Id.ALTERNATIVE_NAMES)
-    if any(each.kind not in _NAME_KINDS for each in permitted + excluded):
+    if any(subtree.kind not in _NAME_KINDS for subtree in permitted + excluded):
         understood.remove(_Id.NAME_CONSTRAINTS)
-    named = [each for each in listed(_AUTHORITY_KEY_ID) if each.tag == 0xA1]
+    named = [field for field in listed(_AUTHORITY_KEY_ID) if field.tag == 0xA1]
     return Certificate(
         der=der,
         signed=signed.raw,
@@ -156,7 +156,7 @@ def _parse(der: bytes) -> Certificate:
         not_after_s=_seconds(not_after),
         names=_names(subject, names, serial.integer()),
         alternative_names=names,
-        usages=frozenset(each.oid() for each in listed(_Id.EXTENDED_KEY_USAGE)),
+        usages=frozenset(usage.oid() for usage in listed(_Id.EXTENDED_KEY_USAGE)),
         is_ca=is_ca,
         can_sign=_may_sign(values.get(_Id.KEY_USAGE)) and (is_ca or version < 3),
         path_length_max=_count(basic.get(Tag.INTEGER)),
@@ -248,11 +248,11 @@ def _policies(values: Mapping[str, bytes]) -> Policies:
         single(values[oid]).children() if oid in values else []
         for oid in (_Id.POLICIES, _Id.POLICY_MAPPINGS, _Id.POLICY_CONSTRAINTS)
     )
-    counts = {each.tag: each for each in constraints}
+    counts = {constraint.tag: constraint for constraint in constraints}
     inhibit_any = values.get(_Id.INHIBIT_ANY_POLICY)
     return Policies(
-        frozenset(each.children()[0].oid() for each in asserted),
-        tuple((old.oid(), new.oid()) for old, new in (each.children() for each in mappings)),
+        frozenset(policy.children()[0].oid() for policy in asserted),
+        tuple((old.oid(), new.oid()) for old, new in (mapping.children() for mapping in mappings)),
         _count(counts.get(0x80)),
         _count(counts.get(0x81)),
         _count(None if inhibit_any is None else single(inhibit_any)),

@@ -123,14 +123,16 @@ class DeletionLog:
     def select(self, since_ms: int, until_ms: int) -> list[Deletion]:
         """Return the deletions in `[since_ms, until_ms)`, and the runs that reach into it."""
         since_ms = max(since_ms, self.now_ms() - KEPT_MS)
-        found = [each for each in self._deletions if since_ms <= each.time_ms < until_ms]
+        selected = [
+            deletion for deletion in self._deletions if since_ms <= deletion.time_ms < until_ms
+        ]
         for (deleter, api, _), run in self._runs.items():
             is_in_period = since_ms <= run.last_ms and run.first_ms < until_ms
             if is_in_period and run.keys_count >= LISTED_KEYS_MIN:
-                found.append(_deletion_of_run(deleter, api, run))
-        if len(found) > DELETIONS_MAX:  # other members reject a longer list
-            found = sorted(found, key=importance_of)[-DELETIONS_MAX:]
-        return found
+                selected.append(_deletion_of_run(deleter, api, run))
+        if len(selected) > DELETIONS_MAX:  # other members reject a longer list
+            selected = sorted(selected, key=importance_of)[-DELETIONS_MAX:]
+        return selected
 
     def _end_run(self, name: tuple[Deleter, str, bytes]) -> None:
         run = self._runs.pop(name)
@@ -143,7 +145,9 @@ class DeletionLog:
         """Make room, so that a flood of small deletions cannot displace a larger one."""
         quarter = DELETIONS_MAX // 4
         oldest_ms = self.now_ms() - KEPT_MS
-        older = [each for each in self._deletions[:-quarter] if each.time_ms >= oldest_ms]
+        older = [
+            deletion for deletion in self._deletions[:-quarter] if deletion.time_ms >= oldest_ms
+        ]
         older.sort(key=importance_of)
         self._deletions = older[-2 * quarter :] + self._deletions[-quarter:]
 

@@ -58,7 +58,7 @@ class Past:
     def __init__(self, watchers_by_client: Table, watchers_by_prefix: Table) -> None:
         self._watchers_by_client = watchers_by_client
         self._watchers_by_prefix = watchers_by_prefix
-        self._resolutions = [_Resolution(*each) for each in RESOLUTIONS_S]
+        self._resolutions = [_Resolution(*durations_s) for durations_s in RESOLUTIONS_S]
         self.began_ms = 0  # when the first interval began
 
     def add(self, interval: Interval, wall_ms: int) -> None:
@@ -86,7 +86,11 @@ class Past:
         chosen = self._resolutions[count - 1]
         first_ms = since_ms - since_ms % chosen.step_ms
         steps = [step for step in chosen.steps if first_ms <= step.time_ms < until_ms]
-        current = [each.current for each in self._resolutions[:count] if each.current.duration_s]
+        current = [
+            resolution.current
+            for resolution in self._resolutions[:count]
+            if resolution.current.duration_s
+        ]
         if current and first_ms <= chosen.began_ms < until_ms:
             steps.append(self._pack(chosen.began_ms, current))
         return steps
