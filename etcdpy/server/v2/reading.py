@@ -28,13 +28,13 @@ class Reads:
     def read_value(self, exchange: Exchange, key: bytes) -> None:
         """Serve a GET without parameters, the most common request."""
         self._traffic.received["GET"] += 1
-        found = find_value(self._tree, KEYS_ROOT + key)
-        if found is None:
+        file = find_value(self._tree, KEYS_ROOT + key)
+        if file is None:
             self.read(ReadPlan(KEYS_ROOT + key), exchange, "GET")
-        elif len(found.value) > INLINE_VALUE_BYTES_MAX:
-            self._respond_file(view(found, KEYS_ROOT + key, 0), exchange, "GET")
+        elif len(file.value) > INLINE_VALUE_BYTES_MAX:
+            self._respond_file(view(file, KEYS_ROOT + key, 0), exchange, "GET")
         else:
-            body = render_value(key, found.value, found.modified_index, found.created_index)
+            body = render_value(key, file.value, file.modified_index, file.created_index)
             self._responses.respond(200, self._tree.index, body, exchange, "GET")
 
     def read(self, plan: ReadPlan, exchange: Exchange, method: str) -> None:

@@ -77,10 +77,10 @@ class CredentialCache:
     def find(self, header: bytes) -> StoredUser | None:
         """Return the user version that this header was verified for, or None."""
         digest = self._digest(header)
-        found = self._users.get(digest)
-        if found is not None:
+        stored_user = self._users.get(digest)
+        if stored_user is not None:
             self._users.move_to_end(digest)
-        return found
+        return stored_user
 
     def peek(self, header: bytes) -> StoredUser | None:
         """Like `find`, but without changing the order of eviction."""
@@ -162,10 +162,12 @@ class Authorizer:
         then authorizes the request. Otherwise return None.
         Raises: EtcdError UNAUTHORIZED.
         """
-        found = self._identify(caller)
-        if isinstance(found, UnverifiedCredentials):
-            return partial(self._verify_and_authorize, found, caller, key, is_write, is_recursive)
-        self._authorize(found, caller, key, is_write=is_write, is_recursive=is_recursive)
+        identity = self._identify(caller)
+        if isinstance(identity, UnverifiedCredentials):
+            return partial(
+                self._verify_and_authorize, identity, caller, key, is_write, is_recursive
+            )
+        self._authorize(identity, caller, key, is_write=is_write, is_recursive=is_recursive)
         return None
 
     async def _verify_and_authorize(
@@ -261,10 +263,10 @@ class Authorizer:
 
         Raises: EtcdError RAFT_INTERNAL if too many password checks are waiting.
         """
-        found = self._identify(caller)
-        if isinstance(found, UnverifiedCredentials):
-            return await self._check(found, caller)
-        return found
+        identity = self._identify(caller)
+        if isinstance(identity, UnverifiedCredentials):
+            return await self._check(identity, caller)
+        return identity
 
     def peek_user(self, header: bytes) -> bytes | None:
         """Return the user that an Authorization header was verified for, without side effects.
@@ -296,10 +298,10 @@ class Authorizer:
         if not header:
             return self._find_certified(caller.certificate_names)
         known = self.credential_cache.find(header)
-        found = None
+        stored_user = None
         if known is not None:
-            found = self.store.find_current_version(known)
-            if found is known:
+            stored_user = self.store.find_current_version(known)
+            if stored_user is known:
                 self.credential_cache.hits_count += 1
                 return known.user
             self.credential_cache.drop(header)
@@ -308,31 +310,31 @@ class Authorizer:
             _log.warning("auth: malformed basic auth encoding")
             return None
         if known is None:
-            found = self.store.find_user(credentials.name)
-        return UnverifiedCredentials(credentials, found)
+            stored_user = self.store.find_user(credentials.name)
+        return UnverifiedCredentials(credentials, stored_user)
 
     async def _check(self, claim: UnverifiedCredentials, caller: Caller) -> User | None:
         """Return the claimed user if the password is correct, or else None."""
-        credentials, found = claim
+        credentials, stored_user = claim
         self.credential_cache.misses_count += 1
-        hashed = "" if found is None else found.user.password
+        hashed = "" if stored_user is None else stored_user.user.password
         name = credentials.name.encode("utf-8", "surrogateescape")
         is_valid = await self.passwords.check(hashed, credentials.password, name, caller.requester)
-        if found is None:
+        if stored_user is None:
             return None
         if not is_valid:
             _log.warning("auth: incorrect password for user: %s", credentials.name)
             return None
-        self.credential_cache.add(caller.authorization, found)
-        return found.user
+        self.credential_cache.add(caller.authorization, stored_user)
+        return stored_user.user
 
     def _find_certified(self, names: tuple[str, ...]) -> User | None:
         """Return the first existing user that the caller's certificates name."""
         for name in names:
-            found = self.store.find_user(name)
-            if found is not None:
+            stored_user = self.store.find_user(name)
+            if stored_user is not None:
                 _log.debug("auth: authenticated user %s by cert common name.", name)
-                return found.user
+                return stored_user.user
         return None
 
 

@@ -24,7 +24,7 @@ def read_user(data: bytes) -> User:
             strings[name] = string_of(field, strings[name])
         elif name in lists:
             lists[name].assign(field)
-    names = {name: each.value() for name, each in lists.items()}
+    names = {name: string_list.value() for name, string_list in lists.items()}
     return User(strings["user"], strings["password"], **names)
 
 
@@ -59,7 +59,7 @@ class _Permissions:
 
     def value(self) -> Permissions:
         """Return the permissions."""
-        return Permissions(*(each.value() for each in self._lists.values()))
+        return Permissions(*(patterns.value() for patterns in self._lists.values()))
 
 
 def render_user(user: User) -> bytes:

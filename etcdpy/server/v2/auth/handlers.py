@@ -150,8 +150,8 @@ async def _users(authorizer: Authorizer, exchange: Exchange, name: str) -> Respo
 
 def _roles_of(store: AuthStore, user: User) -> list[Role]:
     """Return the roles of a user that exist."""
-    found = [store.find_role(name) for name in user.roles or ()]
-    return [role for role in found if role is not None]
+    roles = [store.find_role(name) for name in user.roles or ()]
+    return [role for role in roles if role is not None]
 
 
 async def _put_user(changes: AuthChanges, exchange: Exchange, name: str) -> Response:

@@ -119,10 +119,10 @@ class AuthStore:
 
     def get_user(self, name: str) -> User:
         """Return a user. Raises: AuthError."""
-        found = self.find_user(name)
-        if found is None:
+        stored_user = self.find_user(name)
+        if stored_user is None:
             raise AuthError(404, f"User {name} does not exist.")
-        return found.user
+        return stored_user.user
 
     def find_role(self, name: str) -> Role | None:
         """Return a role, None if there is none of that name."""
