@@ -106,7 +106,8 @@ class ClientConnection:
         self._calls[stream] = call
         block = self._headers.encode(path, metadata, timeout_s)
         self._output.append(frames.headers(0, stream, block))
-        call.is_held, call.receive_window = is_held, self._first_window
+        call.is_held = is_held
+        call.receive_window = self._first_window
         if self._first_window < STREAM_WINDOW and not is_held:
             self.widen(call, STREAM_WINDOW)
         return call
@@ -196,7 +197,8 @@ class ClientConnection:
         try:
             while (begin := at + frames.HEADER_SIZE) <= size:
                 word, flags, stream = _read_header(data, at)
-                kind, end = word & 0xFF, begin + (word >> 8)
+                kind = word & 0xFF
+                end = begin + (word >> 8)
                 if end - begin > FRAME_BYTES_MAX:
                     raise Http2ConnectionError(frames.FRAME_SIZE_ERROR, "frame too large")
                 if end > size:

@@ -112,7 +112,8 @@ class FrameReader:
             if not at:
                 return 0
         sender = self._sender
-        self.has_more, self._last_before = False, self.last
+        self.has_more = False
+        self._last_before = self.last
         enough = sender.dispatched_count + CONCURRENT_MESSAGES_MAX
         while end - at >= HEADER_SIZE and not sender.is_writing_paused:
             if sender.dispatched_count >= enough:

@@ -218,7 +218,8 @@ class Connection(Channel):
                 server.detect_protocol(self, data)
                 return
         budget = server.read_budget
-        before_s, self._received_s = self._received_s, budget.clock()
+        before_s = self._received_s
+        self._received_s = budget.clock()
         if self._received_s - before_s > tcp_options.RESET_WAIT_S and self._is_abandoned(data):
             self.abort()  # its write would undo those that the client has made since
         if not self._is_closing:

@@ -151,7 +151,8 @@ class HpackDecoder:
 
     def _read_other(self, block: bytes, at: int, fields: list[Field]) -> int:
         """Decode any one instruction, and return its end. Raises: IndexError, ValueError."""
-        self._at, first = at, block[at]
+        first = block[at]
+        self._at = at
         if first >= 0x80:
             fields.append(self._entry(self._int(block, 0x7F)))
         elif first >= 0x40:

@@ -140,7 +140,9 @@ class Body:
 
     def release(self) -> None:
         """Give back the memory that `claim` has obtained."""
-        claim, self._claim, self._reject = self._claim, None, None
+        claim = self._claim
+        self._claim = None
+        self._reject = None
         if claim is not None:
             claim.release()
             self._wake()

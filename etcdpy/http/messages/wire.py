@@ -137,7 +137,8 @@ def encode_parts(response: Response, framing: Framing, date: bytes, cors: bytes)
     else:
         tail += b"Transfer-Encoding: chunked\r\n"
         length = b""
-        before, after = b"%x\r\n" % size, b"\r\n" + LAST_CHUNK
+        before = b"%x\r\n" % size
+        after = b"\r\n" + LAST_CHUNK
     head = b"%b%b%b%b%b%b\r\n%b" % (
         _STATUS_LINES[response.status, framing.is_http10],
         b"" if response.is_bare else cors,

@@ -102,7 +102,8 @@ class ReadBudget:
                 self.waiting.pop()()
             except Exception as error:  # the other connections must still be served
                 report("failed to handle a client's requests", error)
-            before_s, used_s = used_s, self.cpu_clock()
+            before_s = used_s
+            used_s = self.cpu_clock()
             self.waiting.charge(used_s - before_s)
             if self.clock() >= self._end_s:
                 return

@@ -42,7 +42,9 @@ class WriteBatch:
             transport.write(data)
 
     def _write_all(self) -> None:
-        waiting, self._data, self._is_due = self._data, {}, False
+        waiting = self._data
+        self._data = {}
+        self._is_due = False
         for transport, data in waiting.items():
             if not transport.is_closing():  # the client may have disconnected
                 transport.write(data)

@@ -120,7 +120,8 @@ class Session:
             if not plain and not records.is_ended:
                 raise ssl.SSLWantReadError(ssl.SSL_ERROR_WANT_READ)
         if len(plain) > size:
-            plain, self._plain = plain[:size], plain[size:]
+            self._plain = plain[size:]
+            plain = plain[:size]
         else:
             self._plain = b""
         if buffer is None:

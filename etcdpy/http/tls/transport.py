@@ -74,7 +74,8 @@ class TlsTransport(asyncio.Transport):
         """Do the handshake, unless the client has left while it was queued. Raises: OSError."""
         if not self._is_closing:
             self._context = get_context()
-            self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+            self._incoming = ssl.MemoryBIO()
+            self._outgoing = ssl.MemoryBIO()
             self.session = self._context.wrap_bio(self._incoming, self._outgoing, server_side=True)
             self._is_shaking_hands = True
             self._continue_handshake(self._take_early())

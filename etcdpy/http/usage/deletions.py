@@ -168,7 +168,9 @@ def _deletion_of(
     facts: tuple[int, int, int],
 ) -> Deletion:  # fmt: skip
     """`facts` are the time, the number of keys and the revision."""
-    (key, range_end), ((kind, name, client_api), address) = key_range, deleter
+    key, range_end = key_range
+    client, address = deleter
+    kind, name, client_api = client
     time_ms, keys_count, revision = facts
     is_truncated = max(len(key), len(range_end)) > KEY_BYTES_MAX
     if len(range_end) > KEY_BYTES_MAX:
