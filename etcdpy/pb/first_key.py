@@ -35,7 +35,8 @@ def find_first_key(place: FirstKey, message: bytes) -> tuple[bytes, bool]:
     try:
         if place is FirstKey.TXN:
             return _find_in_txn(message)
-        at, end = 0, len(message)
+        at = 0
+        end = len(message)
         if place is FirstKey.LEADER or place is FirstKey.WATCH:
             _, at, end = _find_field(message, at, end, 1, 1)
         has_range = place is FirstKey.RANGE or place is FirstKey.WATCH

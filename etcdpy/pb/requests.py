@@ -77,10 +77,12 @@ class PutRequest(V3Request):
 
 def scan_put(data: bytes, at: int, end: int) -> PutRequest | None:
     """Decode the PutRequest in `data[at:end]`, or return None."""
-    request, last_tag = PutRequest(), 0
+    request = PutRequest()
+    last_tag = 0
     try:
         while at < end:
-            tag, number = data[at], data[at + 1]
+            tag = data[at]
+            number = data[at + 1]
             if number < 0x80:
                 at += 2
             else:
@@ -113,7 +115,8 @@ def read_put(data: bytes) -> PutRequest:
     """Decode a PutRequest. Raises: MalformedError."""
     if (scanned := scan_put(data, 0, len(data))) is not None:
         return scanned
-    request, reader = PutRequest(), Reader(data, "PutRequest")
+    request = PutRequest()
+    reader = Reader(data, "PutRequest")
     while reader.next():
         field = reader.field
         if field == 1:
@@ -199,11 +202,13 @@ class RangeRequest(KeyRangeRequest):
 
 def scan_range(data: bytes, at: int, end: int) -> RangeRequest | None:
     """Decode the RangeRequest in `data[at:end]`, or return None."""
-    request, last_tag = RangeRequest(), 0
+    request = RangeRequest()
+    last_tag = 0
     key = range_end = b""
     try:
         while at < end:
-            tag, number = data[at], data[at + 1]
+            tag = data[at]
+            number = data[at + 1]
             if number < 0x80:
                 at += 2
             else:
@@ -251,7 +256,8 @@ def read_range(data: bytes) -> RangeRequest:
     """Decode a RangeRequest. Raises: MalformedError."""
     if (scanned := scan_range(data, 0, len(data))) is not None:
         return scanned
-    request, reader = RangeRequest(), Reader(data, "RangeRequest")
+    request = RangeRequest()
+    reader = Reader(data, "RangeRequest")
     key = range_end = b""
     while reader.next():
         field = reader.field
@@ -311,11 +317,13 @@ class DeleteRangeRequest(KeyRangeRequest):
 
 def scan_delete_range(data: bytes, at: int, end: int) -> DeleteRangeRequest | None:
     """Decode the DeleteRangeRequest in `data[at:end]`, or return None."""
-    request, last_tag = DeleteRangeRequest(), 0
+    request = DeleteRangeRequest()
+    last_tag = 0
     key = range_end = b""
     try:
         while at < end:
-            tag, number = data[at], data[at + 1]
+            tag = data[at]
+            number = data[at + 1]
             if number < 0x80:
                 at += 2
             else:
@@ -343,7 +351,8 @@ def read_delete_range(data: bytes) -> DeleteRangeRequest:
     """Decode a DeleteRangeRequest. Raises: MalformedError."""
     if (scanned := scan_delete_range(data, 0, len(data))) is not None:
         return scanned
-    request, reader = DeleteRangeRequest(), Reader(data, "DeleteRangeRequest")
+    request = DeleteRangeRequest()
+    reader = Reader(data, "DeleteRangeRequest")
     key = range_end = b""
     while reader.next():
         field = reader.field
@@ -377,7 +386,8 @@ class CompactionRequest(V3Request):
 
 def read_compaction(data: bytes) -> CompactionRequest:
     """Decode a CompactionRequest. Raises: MalformedError."""
-    request, reader = CompactionRequest(), Reader(data, "CompactionRequest")
+    request = CompactionRequest()
+    reader = Reader(data, "CompactionRequest")
     while reader.next():
         field = reader.field
         if field == 1:

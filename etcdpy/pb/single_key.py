@@ -76,7 +76,8 @@ def maybe_read_txn(data: bytes) -> SingleKeyTxn | None:  # noqa: PLR0911
         result = EQUAL
         target = TARGET_VERSION
         if data[2] == _RESULT:
-            at, result = 4, data[3]
+            result = data[3]
+            at = 4
         if data[at] == _TARGET:
             target = data[at + 1]
             at += 2
@@ -92,7 +93,8 @@ def maybe_read_txn(data: bytes) -> SingleKeyTxn | None:  # noqa: PLR0911
         if at != data[1] + 2 or at >= 0x82 or data[at] != _SUCCESS or number >> 63:
             return None
         size, at = read_varint(data, at + 1)
-        end, operation = at + size, data[at]
+        end = at + size
+        operation = data[at]
         size, at = read_varint(data, at + 1)
     except (IndexError, MalformedError):
         return None

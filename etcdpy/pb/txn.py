@@ -188,7 +188,8 @@ def _scan_txn(data: bytes) -> TxnRequest | None:
     last_tag = 0
     try:
         while at < end:
-            tag, size = data[at], data[at + 1]
+            tag = data[at]
+            size = data[at + 1]
             if size < 0x80:
                 begin = at + 2
             else:

@@ -89,7 +89,9 @@ class Deployment:
 
         Raises: ServerError if a member has had a fatal error.
         """
-        members, self._members, self._is_stopped = self._members, None, True
+        members = self._members
+        self._members = None
+        self._is_stopped = True
         try:
             self._clients.close()
         finally:

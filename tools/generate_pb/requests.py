@@ -108,7 +108,8 @@ from etcdpy.pb.wire import MalformedError, Reader, bytes_field, number_field, re
 _SCAN_FIELD = """\
     try:
         while at < end:
-            tag, number = data[at], data[at + 1]
+            tag = data[at]
+            number = data[at + 1]
             if number < 0x80:
                 at += 2
             else:
@@ -182,7 +183,8 @@ def _scanner(message: Descriptor, request: _Request) -> Iterator[str]:
     name = message.name
     yield f"def {_scanner_name(request)}(data: bytes, at: int, end: int) -> {name} | None:"
     yield f'    """Decode the {name} in `data[at:end]`, or return None."""'
-    yield f"    request, last_tag = {name}(), 0"
+    yield f"    request = {name}()"
+    yield "    last_tag = 0"
     if has_range:
         yield '    key = range_end = b""'
     yield _SCAN_FIELD
@@ -210,7 +212,8 @@ def _reader(message: Descriptor, request: _Request) -> Iterator[str]:
     if request.has_scanner:
         yield f"    if (scanned := {_scanner_name(request)}(data, 0, len(data))) is not None:"
         yield "        return scanned"
-    yield f'    request, reader = {name}(), Reader(data, "{name}")'
+    yield f"    request = {name}()"
+    yield f'    reader = Reader(data, "{name}")'
     if has_range:
         yield '    key = range_end = b""'
     yield "    while reader.next():"

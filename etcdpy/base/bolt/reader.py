@@ -28,7 +28,8 @@ class BoltFile:
         try:
             self._file_bytes = self._file.seek(0, os.SEEK_END)
             meta = self._newest_meta()
-            self._page_bytes, root = meta[2], meta[4]
+            self._page_bytes = meta[2]
+            root = meta[4]
             # size of the pages in use; the file may be longer
             self.size_bytes = self._page_bytes * meta[7]
             self.buckets = dict(self._walk(root, b"", 1))  # sorted by name

@@ -111,10 +111,12 @@ class Reserves:
 
         The member may still need it, as when a restart writes the versions of the log's tail again.
         """
-        volume = None
-        size_bytes = 0
-        with suppress(OSError):  # the block reports it
-            volume, size_bytes = self.find(place), os.stat(place).st_size
+        try:
+            volume = self.find(place)
+            size_bytes = os.stat(place).st_size
+        except OSError:  # the caller's block reports the error
+            volume = None
+            size_bytes = 0
         yield
         if volume and volume.reserve_bytes and volume.free_bytes < max(size_bytes, _STEP_BYTES):
             with suppress(OSError):

@@ -218,8 +218,11 @@ class VersionDirectory:
         """Make everything durable for which `append` has returned. Raises: FatalError."""
         with self._sync_lock:
             with self._lock:
-                names, self._unsynced, self._unsynced_bytes = self._unsynced, set(), 0
-                has_new_names, self._has_new_names = self._has_new_names, False
+                names = self._unsynced
+                self._unsynced = set()
+                self._unsynced_bytes = 0
+                has_new_names = self._has_new_names
+                self._has_new_names = False
             try:
                 for name in sorted(names):
                     with fatal_on_os_error("persist", join(self.path, name)):

@@ -108,7 +108,8 @@ def _keep_needed(
         (snapshot_index for snapshot_index in terms if snapshot_index < index), default=None
     )
     if previous is not None and log.joins(previous, terms[previous]):
-        index, term = previous, terms[previous]
+        index = previous
+        term = terms[previous]
     if len(segments) > 1 and segments[1].header.last_index <= index:
         return [segment.path for segment in segments[1:]]
     return [_copy_log(files, segments[-1], log, index, term)]

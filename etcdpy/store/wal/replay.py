@@ -48,7 +48,8 @@ class LogEnd:
         """
         last = self.index
         if entries:
-            first, last = entries[0][1], entries[-1][1]
+            first = entries[0][1]
+            last = entries[-1][1]
             if first > self.index + 1 or last - first + 1 != len(entries):
                 count = len(entries)
                 return f"{count} entries {first} to {last} leave a gap after entry {self.index}"
@@ -71,7 +72,8 @@ class LogEnd:
     def advance(self, hard_state: HardStateTuple | None, entries: Sequence[EntryTuple]) -> None:
         """Advance past a batch that has been appended to the log."""
         if entries:
-            self.term, self.index = entries[-1][0], entries[-1][1]
+            self.term = entries[-1][0]
+            self.index = entries[-1][1]
         if hard_state is not None:
             self.hard_state = (hard_state[0], hard_state[1], hard_state[2])
 

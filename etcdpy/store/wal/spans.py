@@ -61,7 +61,8 @@ class Spans:
         """Record a frame with `entries`, which replace any entries from their first index
         onward.
         """
-        first, last = entries[0], entries[-1]
+        first = entries[0]
+        last = entries[-1]
         span = self._spans[-1] if self._spans else None
         if (
             span is not None

@@ -61,7 +61,8 @@ class LogView:
 
         Raises: LookupError if `low` is compacted or `high` is past the end.
         """
-        start, end = low - self._offset - 1, high - self._offset - 1
+        start = low - self._offset - 1
+        end = high - self._offset - 1
         if low <= self.compacted_index or end > len(self._entries):
             raise LookupError(
                 f"entries [{low}, {high}) are outside {self.compacted_index + 1} "
@@ -83,7 +84,8 @@ class LogView:
         """
         if self._released < self.compacted_index - self._offset:
             self._release(max(RELEASE_COUNT, 2 * len(entries)))
-        first, last = entries[0][1], self._offset + len(self._entries)
+        first = entries[0][1]
+        last = self._offset + len(self._entries)
         if not self.compacted_index < first <= last + 1:
             raise FatalError(
                 f"entry {first} does not continue the log, "
@@ -136,7 +138,8 @@ class LogView:
         """Free up to `count` dead entries, and shrink the list once most of it is dead."""
         dead = self.compacted_index - self._offset
         if self._released < dead:
-            low, high = self._released, min(dead, self._released + count)
+            low = self._released
+            high = min(dead, self._released + count)
             self.size_bytes -= memory_of(self._entries[low:high])
             self._entries[low:high] = [PLACEHOLDER] * (high - low)
             self._released = high
