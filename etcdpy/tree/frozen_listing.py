@@ -177,20 +177,20 @@ class FrozenListing:
 
     def _find(self, above: bytes, name: bytes) -> OldValue | None:
         """Return the old value of a path as of this listing, or None if none was recorded."""
-        found: OldValue | None = None
+        earliest: OldValue | None = None
         for layer in self._layers():
             old = layer.directories.get(above, {}).get(name)
             if old is None:
                 continue
-            if found is None:
+            if earliest is None:
                 if valid_since(old.view) > self.index:
                     return None
-                found = old
-            elif old.view.created_index == found.view.created_index:
-                found = OldValue(found.view, old.directory)
-            if found.directory is not None or not found.view.is_dir:
-                return found
-        return found
+                earliest = old
+            elif old.view.created_index == earliest.view.created_index:
+                earliest = OldValue(earliest.view, old.directory)
+            if earliest.directory is not None or not earliest.view.is_dir:
+                return earliest
+        return earliest
 
     def _layers(self) -> Iterator[Layer]:
         layer: Layer | None = self._layer

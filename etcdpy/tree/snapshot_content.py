@@ -173,11 +173,11 @@ class Verifier:
         """Raise ContentError if a row is missing."""
         counts = self._counts
         changes = counts[REMOVED] + counts[PLACED]
-        found = (counts[HEADER], counts[NODE], changes, counts[EVENT], counts[END])
-        if found != self._expected:
+        actual = (counts[HEADER], counts[NODE], changes, counts[EVENT], counts[END])
+        if actual != self._expected:
             raise ContentError(
                 f"the v2 store has {self._expected} headers, nodes, changes, events and end rows,"
-                f" but the snapshot has {found}"
+                f" but the snapshot has {actual}"
             )
 
 
@@ -189,14 +189,14 @@ def event_row(event: Event) -> SnapshotRow:
 
 def _with_ancestors(paths: set[bytes]) -> set[bytes]:
     """Return `paths` and all their ancestors except the root."""
-    found: set[bytes] = set()
+    all_paths: set[bytes] = set()
     for path in paths:
         above = path
-        while above and above not in found:
-            found.add(above)
+        while above and above not in all_paths:
+            all_paths.add(above)
             above = above[: above.rfind(b"/")]
-    found.discard(b"/")
-    return found
+    all_paths.discard(b"/")
+    return all_paths
 
 
 def _flat(view: NodeView) -> SnapshotRow:

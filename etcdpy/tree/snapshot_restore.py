@@ -236,9 +236,9 @@ class Restorer:
 
     def _check_end(self, row: Sequence[Any]) -> None:
         _, *counts = row
-        found = [self._node_count, self._change_count, len(self._events)]
-        if counts != found:
-            raise ValueError(f"{found} nodes, changes and events instead of {counts}")
+        actual_counts = [self._node_count, self._change_count, len(self._events)]
+        if counts != actual_counts:
+            raise ValueError(f"{actual_counts} nodes, changes and events instead of {counts}")
         event_count = len(self._events)
         if event_count > EVENTS_MAX or (event_count and self._events[-1].index != self._tree.index):
             raise ValueError(f"the events do not end at index {self._tree.index}")

@@ -90,8 +90,8 @@ def removed_ids(tree: Tree) -> set[int]:
 
 def removals(tree: Tree) -> dict[int, str]:
     """Return the `Removal` of each removed member, or "" if an operator has removed it."""
-    found = _children_at(tree, REMOVED_MEMBERS)
-    return {int(name, 16): node.value.decode() for name, node in found.items()}
+    nodes_by_id = _children_at(tree, REMOVED_MEMBERS)
+    return {int(name, 16): node.value.decode() for name, node in nodes_by_id.items()}
 
 
 def cluster_size(tree: Tree) -> int:
@@ -270,9 +270,9 @@ def check_membership(tree: Tree) -> None:
 
 def add_member(tree: Tree, member: Member, now_ns: int) -> MembershipFailure | None:
     """Add `member` without its attributes, unless its ID or one of its peer URLs is in use."""
-    found = _member_or_failure(tree, member.id)
-    if found is not MembershipFailure.ID_NOT_FOUND:
-        return MembershipFailure.ID_EXISTS if isinstance(found, Member) else found
+    existing = _member_or_failure(tree, member.id)
+    if existing is not MembershipFailure.ID_NOT_FOUND:
+        return MembershipFailure.ID_EXISTS if isinstance(existing, Member) else existing
     if _shares_a_url(tree, member):
         return MembershipFailure.PEER_URL_EXISTS
     _write(tree, CommandKind.CREATE, member, now_ns)
@@ -301,10 +301,10 @@ def update_member_urls(
     tree: Tree, member_id: int, peer_urls: tuple[str, ...], now_ns: int
 ) -> MembershipFailure | None:
     """Replace a member's peer URLs, unless another member uses one of them."""
-    found = _member_or_failure(tree, member_id)
-    if not isinstance(found, Member):
-        return found
-    changed = replace(found, peer_urls=peer_urls, is_displaced=False)
+    member = _member_or_failure(tree, member_id)
+    if not isinstance(member, Member):
+        return member
+    changed = replace(member, peer_urls=peer_urls, is_displaced=False)
     if _shares_a_url(tree, changed):
         return MembershipFailure.PEER_URL_EXISTS
     _write(tree, CommandKind.UPDATE, changed, now_ns)
@@ -319,13 +319,13 @@ def move_member(
     Those members are *displaced*: they lose these URLs, and one that has no other gets the vacated
     ones. URLs thus stay unique, and one change completes a swap.
     """
-    found = _member_or_failure(tree, member_id)
-    if not isinstance(found, Member):
-        return found
-    if found.peer_urls != expected:
+    moving = _member_or_failure(tree, member_id)
+    if not isinstance(moving, Member):
+        return moving
+    if moving.peer_urls != expected:
         return MembershipFailure.OUTDATED
     vacated = tuple(url for url in expected if url not in peer_urls)
-    changed = [replace(found, peer_urls=peer_urls, is_displaced=False)]
+    changed = [replace(moving, peer_urls=peer_urls, is_displaced=False)]
     for other in list_members(tree):
         kept = tuple(url for url in other.peer_urls if url not in peer_urls)
         if other.id == member_id or kept == other.peer_urls:
@@ -342,12 +342,12 @@ def move_member(
 
 def promote_member(tree: Tree, member_id: int, now_ns: int) -> MembershipFailure | None:
     """Make a learner a voting member."""
-    found = _member_or_failure(tree, member_id)
-    if not isinstance(found, Member):
-        return found
-    if not found.is_learner:
+    member = _member_or_failure(tree, member_id)
+    if not isinstance(member, Member):
+        return member
+    if not member.is_learner:
         return MembershipFailure.NOT_A_LEARNER
-    _write(tree, CommandKind.UPDATE, replace(found, is_learner=False), now_ns)
+    _write(tree, CommandKind.UPDATE, replace(member, is_learner=False), now_ns)
     return None
 
 
@@ -355,9 +355,9 @@ def remove_member(
     tree: Tree, member_id: int, now_ns: int, reason: str = ""
 ) -> MembershipFailure | None:
     """Remove a member and record its ID permanently. This increments the store index twice."""
-    found = _member_or_failure(tree, member_id)
-    if not isinstance(found, Member):
-        return found
+    member = _member_or_failure(tree, member_id)
+    if not isinstance(member, Member):
+        return member
     apply(tree, Command(CommandKind.DELETE, now_ns, _path_of(member_id), is_recursive=True))
     path = REMOVED_MEMBERS + b"/%x" % member_id
     apply(tree, Command(CommandKind.CREATE, now_ns, path, reason.encode()))
