@@ -81,7 +81,7 @@ class Driver:
         """
         self._config = raft_config
         limits = self._internal_limits = raft_config.queued_count_max, raft_config.queued_bytes_max
-        self._client_limits = tuple(one - one // INTERNAL_RESERVE_DIVISOR for one in limits)
+        self._client_limits = tuple(limit - limit // INTERNAL_RESERVE_DIVISOR for limit in limits)
         self._storage = storage
         self._applier = applier
         self._transport = transport

@@ -164,9 +164,9 @@ class LeadershipProbe:
         self._number += 1
         hint = HINT_LEADER_CONFIRMED if self._ticks < self._confirmed_until else 0
         probes = [
-            self._make(_HEARTBEAT, one, state.term, hint, self._number)
-            for one in member_ids
-            if one != state.id and not (keepalive.is_spent and one in self._older_peers)
+            self._make(_HEARTBEAT, member_id, state.term, hint, self._number)
+            for member_id in member_ids
+            if member_id != state.id and not (keepalive.is_spent and member_id in self._older_peers)
         ]
         self._send(probes)
         self._release()  # there may be no other voter
@@ -214,7 +214,9 @@ class LeadershipProbe:
         last = self._number
         if not self._is_leading():
             return
-        numbers = [last if one == state.id else self._responded.get(one, 0) for one in state.voters]
+        numbers = [
+            last if voter == state.id else self._responded.get(voter, 0) for voter in state.voters
+        ]
         confirmed = sorted(numbers)[-majority(len(numbers))]
         if confirmed > self._confirmed_number:
             self._confirmed_number = confirmed

@@ -150,9 +150,9 @@ class RaftLog:
         """
         index = min(index, self.last_index)
         while True:
-            found = self.find_term(index)
-            if found is None or found <= term:
-                return index, found or 0
+            own_term = self.find_term(index)
+            if own_term is None or own_term <= term:
+                return index, own_term or 0
             index -= 1
 
     def append(self, entries: Sequence[Entry]) -> None:
