@@ -152,7 +152,9 @@ class WriteQueue:
             self.late_s = None if now_s - self.late_s[1] > _CALM_S else self.late_s
         if not self.waiting_count:
             return
-        for queued in self.waiting.pop_while(lambda one: one[2] < now_s or one[0].is_abandoned()):
+        for queued in self.waiting.pop_while(
+            lambda write: write[2] < now_s or write[0].is_abandoned()
+        ):
             self._reject(self._dequeue(queued))
         # Forwarded proposals can be lost. The result of a later one then frees their room.
         if self.waiting_count and now_s - self._moved_s > _STALL_S + 2 * self.window.round_trip_s:

@@ -56,7 +56,7 @@ def respond_to_claim(claim: Handshake, view: View, bindings: Bindings) -> Report
     """
     own_id = claim.to
     urls = peer_urls(view.members, claim.sender)
-    claimed = next((one for one in view.members if one.id == claim.sender), None)
+    claimed = next((member for member in view.members if member.id == claim.sender), None)
     if claimed is None:  # this member may not have applied the addition yet
         return Report(own_id, view.is_blank, peer_urls=urls)
     if not bindings.expected(claimed.id):
@@ -72,10 +72,10 @@ def report_of_older_release(member_id: int, sender: int, members: Sequence[Membe
 
     Raises: PeerConnectionError if the list shows that `member_id` has run before.
     """
-    claimed = next((one for one in members if one.id == member_id), None)
+    claimed = next((member for member in members if member.id == member_id), None)
     if claimed is not None:
         _reject_if_started(claimed)
-    is_new = not any(one.name for one in members)
+    is_new = not any(member.name for member in members)
     urls = peer_urls(members, member_id)
     return Report(sender, is_new, claimed is not None, _voter_ids(members), urls)
 
@@ -127,7 +127,9 @@ def find_unbound(change: ConfChange, members: Iterable[Member], bindings: Bindin
 
     A change of that member itself is allowed, so that it can be removed if it never finishes.
     """
-    unbound = [one.id for one in members if not one.name and one.id in bindings.records.stores]
+    unbound = [
+        member.id for member in members if not member.name and member.id in bindings.records.stores
+    ]
     keeps_voters = change.kind in (ConfChangeKind.ADD_LEARNER, ConfChangeKind.UPDATE)
     is_own = (change.replaces or change.member_id) in unbound
     return 0 if (keeps_voters and not change.replaces) or not unbound or is_own else unbound[0]
@@ -135,11 +137,11 @@ def find_unbound(change: ConfChange, members: Iterable[Member], bindings: Bindin
 
 def peer_urls(members: Iterable[Member], but: int) -> tuple[str, ...]:
     """Return the peer URLs of all members but one."""
-    return tuple(url for one in members if one.id != but for url in one.peer_urls)
+    return tuple(url for member in members if member.id != but for url in member.peer_urls)
 
 
 def _voter_ids(members: Iterable[Member]) -> tuple[int, ...]:
-    return tuple(sorted(one.id for one in members if not one.is_learner))
+    return tuple(sorted(member.id for member in members if not member.is_learner))
 
 
 def _reject_if_started(member: Member) -> None:

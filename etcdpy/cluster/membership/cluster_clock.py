@@ -86,7 +86,11 @@ class ClusterClock:
                 continue
             if old is not None and _agree(old.peer_ns, new.peer_ns):
                 # Our steady clock has not stopped, so the other readings of that time hold too.
-                held = [one for one in valid_at if _agree(valid_at[one], valid_at[peer.member_id])]
+                held = [
+                    member_id
+                    for member_id in valid_at
+                    if _agree(valid_at[member_id], valid_at[peer.member_id])
+                ]
                 valid_at.update(dict.fromkeys(held, new.own_ns))
             readings[peer.member_id], valid_at[peer.member_id] = new, new.own_ns
 

@@ -174,9 +174,12 @@ def _apply_update(tree: Tree, change: ConfChange, now_ns: int) -> MembershipFail
 
 
 def _is_outdated(tree: Tree, change: ConfChange) -> bool:
-    conditions = [one for one in _fields(change)[2] if type(one) is dict and "members" in one]
+    conditions = [
+        extra for extra in _fields(change)[2] if type(extra) is dict and "members" in extra
+    ]
     return any(
-        one["members"] != _digest(stored_membership.list_members(tree)) for one in conditions
+        condition["members"] != _digest(stored_membership.list_members(tree))
+        for condition in conditions
     )
 
 

@@ -88,7 +88,9 @@ class Cluster:
         """
         peers = {peer.member_id: peer.level for peer in self._transport.peers}
         peers[self._member_id] = self._transport.identity.level
-        return [peers.get(one.id) or (0 if one.name else unstarted) for one in self.members]
+        return [
+            peers.get(member.id) or (0 if member.name else unstarted) for member in self.members
+        ]
 
     def apply(self, change: ConfChange) -> MembershipFailure | None:
         """Apply a committed change; return why it was rejected, or None on success."""

@@ -153,7 +153,9 @@ class Reconfiguration:
             raise ReconfigurationError(error.cause.decode(), change.member_id) from None
         finally:
             self._waiting.pop(token, None)
-            self._own_removals = [one for one in self._own_removals if one is not change]
+            self._own_removals = [
+                removal for removal in self._own_removals if removal is not change
+            ]
         if failure is not None:
             raise ReconfigurationError(failure.value, change.member_id)
 
@@ -164,8 +166,8 @@ class Reconfiguration:
         is applied would make them disagree about the membership.
         """
         known = stored_membership.list_members(self.tree)
-        used = {url for one in known for url in one.peer_urls}
-        learner_ids = {one.id for one in known if one.is_learner and not one.is_managed}
+        used = {url for other in known for url in other.peer_urls}
+        learner_ids = {other.id for other in known if other.is_learner and not other.is_managed}
         count = len(learner_ids | self._proposed_learners)
         if count >= self.learners_max and used.isdisjoint(member.peer_urls):
             raise ReconfigurationError(TOO_MANY_LEARNERS, member.id)

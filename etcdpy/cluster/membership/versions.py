@@ -32,10 +32,10 @@ DECISION_WAIT_S = 1.0
 
 def lowest(releases: Sequence[str]) -> str | None:
     """Return the cluster version for these releases, or None if any of them is unknown."""
-    found = [release for release in map(parse_release, releases) if release is not None]
-    if not found or len(found) < len(releases):
+    parsed = [release for release in map(parse_release, releases) if release is not None]
+    if not parsed or len(parsed) < len(releases):
         return None
-    return f"{min(found).major}.{min(found).minor}.0"
+    return f"{min(parsed).major}.{min(parsed).minor}.0"
 
 
 @dataclass(eq=False, repr=False)
@@ -134,8 +134,8 @@ def _from_to(old: str, new: str) -> str:
 
 def _is_newer(version: str, other: str) -> bool:
     """Return whether `version` is newer than `other`, ignoring the patch number."""
-    found = parse_release(version)
-    other_found = parse_release(other)
-    assert found is not None
-    assert other_found is not None
-    return found[:2] > other_found[:2]
+    release = parse_release(version)
+    other_release = parse_release(other)
+    assert release is not None
+    assert other_release is not None
+    return release[:2] > other_release[:2]

@@ -75,7 +75,7 @@ class Bindings:
         stores = dict(self.records.stores)
         if len(stores) >= RECORDS_MAX:
             members = self._member_ids()
-            stores.pop(next((one for one in stores if one not in members), 0), None)
+            stores.pop(next((bound_id for bound_id in stores if bound_id not in members), 0), None)
         self.records = self.records._replace(stores=stores | {member_id: store_id})
 
     def set_admission(self, state: AdmissionState) -> None:

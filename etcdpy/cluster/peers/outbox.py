@@ -72,7 +72,9 @@ class Outbox:
     def set_streams(self, usable: Sequence[PeerStream]) -> PeerStream | None:
         """Switch to the first of the `usable` streams, flush the queue to it, and return it."""
         stream = usable[0] if usable else None
-        self._bypass = next((one for one in usable[1:] if isinstance(one, IncomingStream)), None)
+        self._bypass = next(
+            (spare for spare in usable[1:] if isinstance(spare, IncomingStream)), None
+        )
         if stream is not self.stream:
             self.stream = stream
             self.flush()
@@ -103,11 +105,11 @@ class Outbox:
         bypass = self._find_bypass(_size_of(messages))
         if bypass is None:
             return messages
-        control = [one for one in messages if one.kind not in _ORDERED_KINDS]
+        control = [message for message in messages if message.kind not in _ORDERED_KINDS]
         if not control:
             return messages
         self._write(bypass, control)
-        return [one for one in messages if one.kind in _ORDERED_KINDS]
+        return [message for message in messages if message.kind in _ORDERED_KINDS]
 
     def _find_bypass(self, size_bytes: int) -> PeerStream | None:
         """Return the bypass if it is writable, and the backlog with `size_bytes` more needs it."""

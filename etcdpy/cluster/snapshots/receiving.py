@@ -157,7 +157,10 @@ class ReceivedSnapshots:
             raise PeerError(f"the snapshot has unknown format version {version}")
         # A second copy would replace the file but name other version files. Raft could then install
         # one copy's file with the other's store.
-        if any(each.meta[:2] == meta[:2] and each.level >= V3_ENGINE for each in self._delivered):
+        if any(
+            snapshot.meta[:2] == meta[:2] and snapshot.level >= V3_ENGINE
+            for snapshot in self._delivered
+        ):
             raise PeerError(f"the snapshot at index {meta.index} is already being installed")
         self._discard_prepared()
         versions = self._new_versions()
@@ -185,19 +188,23 @@ class ReceivedSnapshots:
         if prepared is not None and prepared.meta.index <= applied:
             self._discard_prepared()
         if self._delivered:
-            self._release([each for each in self._delivered if each.meta.index <= applied])
+            self._release(
+                [snapshot for snapshot in self._delivered if snapshot.meta.index <= applied]
+            )
 
     def release_ignored(self) -> None:
         """Free all delivered snapshots. Raft must have no message queued and nothing to install."""
         prepared = self._prepared
-        if prepared is not None and any(each.meta == prepared.meta for each in self._delivered):
+        if prepared is not None and any(
+            snapshot.meta == prepared.meta for snapshot in self._delivered
+        ):
             self._discard_prepared()
         self._release(self._delivered)
 
     def _release(self, done: list[_Installable]) -> None:
-        for each in done:
-            each.versions.release()
-        self._delivered = [each for each in self._delivered if each not in done]
+        for snapshot in done:
+            snapshot.versions.release()
+        self._delivered = [snapshot for snapshot in self._delivered if snapshot not in done]
 
     def _take_prepared(self) -> RestoredSnapshot | None:
         """Return the prepared states to only one of the threads that may ask at the same time."""

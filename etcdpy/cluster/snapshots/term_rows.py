@@ -66,8 +66,8 @@ class TermsRestorer:
     def feed(self, row: Sequence[Any], /) -> None:
         """Read the row. Raises: ContentError if it is invalid or not the first."""
         try:
-            kind, found = row
-            starts = [TermStart(*fields) for fields in found]
+            kind, start_rows = row
+            starts = [TermStart(*fields) for fields in start_rows]
             check_ints(*(number for start in starts for number in start))
         except DECODE_ERRORS as error:
             raise ContentError(f"the term history is malformed: {error}") from error
