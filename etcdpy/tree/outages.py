@@ -32,7 +32,8 @@ class Outages:
         """Record the time of a SYNC, or 0 for one that spares no key."""
         if 0 < self.synced_ns - now_ns <= OVERDUE_NS_MAX:
             return  # a stalled leader has forwarded it to its successor, long after proposing it
-        start_ns, self.synced_ns = self.synced_ns, now_ns
+        start_ns = self.synced_ns
+        self.synced_ns = now_ns
         gaps = [gap for gap in self.gaps if gap[1] <= now_ns]  # a clock may have been set back
         if start_ns and now_ns - start_ns > GAP_NS_MIN:
             if gaps and gaps[-1][1] == start_ns:
@@ -45,7 +46,8 @@ class Outages:
 
     def extend(self, expiration_ns: int, renewal: tuple[int, int]) -> tuple[int, int]:
         """Return `Node.renewal` with the gaps that it does not count yet."""
-        (due_ns, counted_ns), grace_ns = renewal, GRACE_NS_MAX
+        due_ns, counted_ns = renewal
+        grace_ns = GRACE_NS_MAX
         for gap_ns, end_ns in self.gaps:
             start_ns = max(gap_ns, counted_ns)
             if start_ns < min(end_ns, due_ns):
