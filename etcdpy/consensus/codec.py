@@ -240,7 +240,8 @@ def _check_append(index: int, term: int, entries: Sequence[Entry], term_max: int
         index += 1
         if entry.index != index:
             raise _malformed("entry indexes are not consecutive")
-        previous_term, term = term, entry.term
+        previous_term = term
+        term = entry.term
         if term < previous_term or term == 0:
             raise _malformed("an entry's term is 0 or lower than the previous one")
     if term > term_max:

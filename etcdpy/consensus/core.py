@@ -74,9 +74,12 @@ class Ready:
                 self.hard_state = hard_state
                 state.is_sync_due = False
         self.snapshot = state.log.pending_snapshot  # to install, replacing the whole log
-        self.messages, state.messages = state.messages, []
-        self.messages_after_persist, state.messages_after_persist = state.messages_after_persist, []
-        self.requests, state.requests = state.requests, []  # a later Batch must report each result
+        self.messages = state.messages
+        self.messages_after_persist = state.messages_after_persist
+        self.requests = state.requests  # a later Batch must report each result
+        state.messages = []
+        state.messages_after_persist = []
+        state.requests = []
 
 
 def _has_soft_state_changed(state: State) -> bool:

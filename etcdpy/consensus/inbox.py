@@ -139,7 +139,8 @@ class Inbox:
                 self.proposals_bytes = 0
             else:
                 count = _count_proposals(proposals[:BATCH_PROPOSALS_MAX])
-                batch.proposals, self.proposals = proposals[:count], proposals[count:]
+                batch.proposals = proposals[:count]
+                self.proposals = proposals[count:]
                 self.proposals_bytes -= sum(map(len, batch.proposals))
         return batch
 

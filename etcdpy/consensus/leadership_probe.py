@@ -133,7 +133,9 @@ class LeadershipProbe:
 
     def fail(self, error: EtcdError) -> None:
         """Fail all readers with `error`."""
-        waiters, self._waiters, self._is_probing = self._waiters, deque(), False
+        waiters = self._waiters
+        self._waiters = deque()
+        self._is_probing = False
         for _, _, reader in waiters:
             _fail(reader, error)
 

@@ -82,7 +82,8 @@ class PendingReads:
         if not self.can_request:
             return ()
         self._last_token += 1
-        self._requested[self._last_token], self._new = self._new, []
+        self._requested[self._last_token] = self._new
+        self._new = []
         return (self._last_token,)
 
     def release(self, tokens: Sequence[int], index: int) -> None:

@@ -199,7 +199,8 @@ class Writer:
 
     def _flushed(self) -> None:
         assert self._flush is not None
-        (on_done, began_s), self._flush = self._flush, None
+        on_done, began_s = self._flush
+        self._flush = None
         error: OSError | None = None
         try:
             if self._flusher is not None:
