@@ -310,7 +310,9 @@ class EntryApplier:
                 if not self._on_conf_change(decode_conf_change(data)):
                     rejected.append(index)
             elif data:  # below feature level 6, a new leader's first entry is empty
-                position.index, position.term, position.level = index, term, self._level.current
+                position.index = index
+                position.term = term
+                position.level = self._level.current
                 if not self._apply_normal(data, position):
                     break
             self.applied = index

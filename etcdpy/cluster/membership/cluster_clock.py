@@ -81,7 +81,8 @@ class ClusterClock:
         for member_id in readings.keys() - {peer.member_id for peer in peers}:
             del readings[member_id], valid_at[member_id]
         for peer in peers:
-            old, new = readings.get(peer.member_id), peer.clock_reading
+            old = readings.get(peer.member_id)
+            new = peer.clock_reading
             if new is None or new is old:
                 continue
             if old is not None and _agree(old.peer_ns, new.peer_ns):
@@ -92,7 +93,8 @@ class ClusterClock:
                     if _agree(valid_at[member_id], valid_at[peer.member_id])
                 ]
                 valid_at.update(dict.fromkeys(held, new.own_ns))
-            readings[peer.member_id], valid_at[peer.member_id] = new, new.own_ns
+            readings[peer.member_id] = new
+            valid_at[peer.member_id] = new.own_ns
 
     def _vote(self, now_ns: int, own_ns: int) -> _Span:
         clocks = {self._transport.identity.member_id: [now_ns]}

@@ -170,7 +170,8 @@ class Snapshotter:
         storage = self._storage
         index = storage.snapshot_meta().index
         if index != self._last_index:
-            self._last_index, self.last_bytes = index, storage.snapshot_bytes()
+            self.last_bytes = storage.snapshot_bytes()
+            self._last_index = index
         failure = storage.take_read_failure()
         if failure is not None and applied > index:
             log.warning("%s: taking a snapshot to replace these entries", failure)
