@@ -35,12 +35,14 @@ class Archive:
         """Return the segments that begin at the index `first_min` or later."""
         after = objects.segments_from(timeline, first_min)
         listed = self.target.list_objects(f"{timeline}/{objects.LOG}", after)
-        return list(filter(None, (objects.read_segment_name(*stored[:2]) for stored in listed)))
+        segments = (objects.read_segment_name(stored.name, stored.size_bytes) for stored in listed)
+        return [segment for segment in segments if segment is not None]
 
     def list_checkpoints(self, timeline: str) -> list[CheckpointInfo]:
         """Return the checkpoints in log order."""
         listed = self.target.list_objects(f"{timeline}/{objects.CHECKPOINTS}")
-        return list(filter(None, (objects.read_checkpoint_name(stored.name) for stored in listed)))
+        checkpoints = (objects.read_checkpoint_name(stored.name) for stored in listed)
+        return [checkpoint for checkpoint in checkpoints if checkpoint is not None]
 
     def list_chunks(self, timeline: str) -> dict[str, Listed]:
         """Return the chunks by digest."""

@@ -84,8 +84,9 @@ class S3Target:
             for stored in page.get("Contents", ()):
                 previous, name = name, stored["Key"].removeprefix(self._prefix)
                 is_sorted &= previous < name
+                is_in_range = name > after and (not before or name < before)
                 # Web consoles create an empty object for each folder.
-                if name > after and not (before and name >= before) and not name.endswith("/"):
+                if is_in_range and not name.endswith("/"):
                     heappush(heap, Listed(name, stored["Size"], stored["LastModified"].timestamp()))
             if is_sorted and before and name >= before:
                 break
@@ -96,19 +97,18 @@ class S3Target:
 
     def has_objects(self, folder: str) -> bool:
         """Return whether `folder` has an object, without reading the pages after the first one."""
-        contents = (
-            stored for page in self._pages(f"{folder}/", "") for stored in page.get("Contents", ())
-        )
-        return any(not stored["Key"].endswith("/") for stored in contents)
+        for page in self._pages(f"{folder}/", ""):
+            if any(not stored["Key"].endswith("/") for stored in page.get("Contents", ())):
+                return True
+        return False
 
     def list_folders(self) -> list[str]:
         """Return the top-level folders in order."""
-        prefixes = (
-            prefix for page in self._pages("", "") for prefix in page.get("CommonPrefixes", ())
-        )
-        return sorted(
-            {prefix["Prefix"].removeprefix(self._prefix).rstrip("/") for prefix in prefixes}
-        )
+        folders: set[str] = set()
+        for page in self._pages("", ""):
+            for prefix in page.get("CommonPrefixes", ()):
+                folders.add(prefix["Prefix"].removeprefix(self._prefix).rstrip("/"))
+        return sorted(folders)
 
     def delete(self, names: Sequence[str]) -> None:
         """Remove objects in batches. A batch in which any object fails is the last one."""
@@ -119,7 +119,7 @@ class S3Target:
                     self._delete_one(name)
 
     def _try_batch_delete(self, names: Sequence[str]) -> bool:
-        """Return False if the server rejects the request. Servers without it differ in how."""
+        """Delete objects in one request, or return False if the server may not support that."""
         request = {"Objects": [{"Key": self._prefix + name} for name in names], "Quiet": True}
         with self._requesting("remove", names[0]) as client:
             try:

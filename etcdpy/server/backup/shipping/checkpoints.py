@@ -114,7 +114,9 @@ class Checkpointer:
 
         def is_needed(name: str) -> bool:
             segment = read_segment_name(name, 0)
-            return name in chunks if segment is None else segment.last > checkpoint.log_index
+            if segment is None:
+                return name in chunks
+            return segment.last > checkpoint.log_index
 
         self._progress.inventory.keep_only(is_needed)
 

@@ -45,10 +45,12 @@ def inspect(archive: Archive, timeline: str, log_end: int, inventory: Inventory)
         last_index = max(last_index, segment.last)
         is_wanted = segment.first <= log_end and segment.last > end
         if is_wanted and inventory.is_sound(segment.name, segment.size_bytes):
-            missing_index = segment.first - 1 if segment.first > end + 1 else missing_index
+            if segment.first > end + 1:
+                missing_index = segment.first - 1
             segments.append(segment)
             end = segment.last
-    missing_index = log_end if end < log_end else missing_index
+    if end < log_end:
+        missing_index = log_end
     return Inspection(chunks, index, checkpoint, segments, missing_index, last_index)
 
 

@@ -127,7 +127,8 @@ async def _record_lineage(context: Context, *timelines: str) -> None:
     """Add timelines to those whose expired objects the cluster removes."""
     replica = context.replica
     lineage = find_lineage(replica.tree)
-    if new := [timeline for timeline in timelines if timeline and timeline not in lineage]:
+    new = [timeline for timeline in timelines if timeline and timeline not in lineage]
+    if new:
         await context.propose(set_lineage([*lineage, *new], replica.clock.now_ns()))
 
 
@@ -216,7 +217,8 @@ async def _differs(context: Context, segment: Segment) -> bool:
         entries = await read_entries(context, first, end)
     except FatalError:
         return False  # an unreadable log must not prevent the checkpoint that replaces it
-    return entries != shipped[first - begin :][: len(entries)]
+    skipped_count = first - begin
+    return entries != shipped[skipped_count : skipped_count + len(entries)]
 
 
 def _marks_of(tip: Tip) -> tuple[Mark | None, Mark | None]:

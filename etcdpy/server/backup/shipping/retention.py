@@ -72,7 +72,8 @@ def find_expired(
     index = base.log_index
     before = [checkpoint for checkpoint in checkpoints if checkpoint.log_index < index]
     unused = _find_unused(archive, chunks, base, checkpoints[len(before) :])
-    segments = segments_from(archive, timeline, 0, index + 1)  # any it omits expire next time
+    # Segments that this listing omits expire the next time.
+    segments = segments_from(archive, timeline, 0, index + 1)
     names = Catalog(timeline, [*before, info], segments).expired(cutoff_ms)
     names += [objects.chunk_name(timeline, chunk_id) for chunk_id in sorted(unused)]
     return Expired(base, names) if names else None
@@ -102,7 +103,7 @@ def _find_unused(
     for info in kept:
         if not unused:
             break
-        # One that cannot be read cannot be restored, so it needs no chunks.
+        # A checkpoint that cannot be read cannot be restored, so it needs no chunks.
         if (checkpoint := find_checkpoint(archive, info)) is not None:
             unused -= checkpoint.chunks
     return unused

@@ -63,10 +63,9 @@ class Verifier:
         if inspection.usable is None or inspection.missing_index:
             progress.is_suspect = True
             return
-        names = _chunk_names(progress.timeline, inspection.usable) + [
-            segment.name for segment in inspection.segments
-        ]
-        self.has_passed = await self._verify(names)
+        chunk_names = _chunk_names(progress.timeline, inspection.usable)
+        segment_names = [segment.name for segment in inspection.segments]
+        self.has_passed = await self._verify(chunk_names + segment_names)
         if self.has_passed:
             context.counters.verified_ms = context.now_ms() - int((loop.time() - state_s) * 1000)
 
