@@ -63,12 +63,13 @@ class Accident:
         is_kubernetes = keys[0].startswith(KUBERNETES_ROOT)
         #: Its deletion of Kubernetes objects, which has its own rules for pauses.
         self.kubernetes = deletion if kind is Kind.DELETED and is_kubernetes else None
-        #: Whether that has left objects terminating, which only `--overwrite` replaces.
+        #: Whether the deletion has left objects terminating, which only `--overwrite` replaces.
         self.is_unfinished = bool(self.kubernetes and self.kubernetes.terminating)
         self.weight = _WEIGHTS[kind]
         is_small_txn = 1 < len(entry.touches) <= LISTED_DELETIONS_MAX
         # Keys that come and go, as in a queue, and small compared Txns are mostly a program's.
-        if (entry.run and not deletion) or (is_small_txn and entry.manner is Manner.COMPARED):
+        comes_and_goes = entry.run and not deletion
+        if comes_and_goes or (is_small_txn and entry.manner is Manner.COMPARED):
             self.weight /= _ROUTINE_DISCOUNT
         #: Each directory's part of a run, if it has several.
         self.parts: list[Accident] = []
@@ -196,9 +197,10 @@ def rank(accidents: list[Accident]) -> list[Accident]:
     ranked = sorted(
         accidents, key=lambda accident: (scores[accident], accident.last_ms), reverse=True
     )
-    # A busy directory must not fill the list, so each one's likeliest comes before any second.
+    # A busy directory must not fill the list, so the likeliest accident of each shape comes
+    # before the other accidents of any shape, unless it is weak.
     best = {_shape_of(accident): accident for accident in reversed(ranked)}
-    runners_up = {*ranked} - {*best.values()}
+    runners_up = set(ranked) - set(best.values())
     minor = {accident for accident in runners_up if accident.is_weak or accident.key_count == 1}
     return sorted(
         ranked, key=lambda accident: (accident in minor, accident.is_weak or accident in runners_up)
@@ -245,8 +247,9 @@ def _with_parts(run: list[Accident]) -> Accident:
     parts = {run[0].part_name: run[0]}
     for step in run[1:]:
         whole.extend(step)
-        if parts.setdefault(step.part_name, step) is not step:
-            parts[step.part_name].extend(step)
+        first_step = parts.setdefault(step.part_name, step)
+        if first_step is not step:
+            first_step.extend(step)
     if len(parts) > 1 and not (whole.deletion and whole.deletion.has_namespace):
         whole.parts = sorted(parts.values(), key=lambda part: -part.key_count)
     return whole

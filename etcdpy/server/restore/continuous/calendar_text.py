@@ -63,8 +63,9 @@ def parse_calendar_text(text: str, now: datetime) -> tuple[datetime, int, tzinfo
     text = _LATE_HALF.sub(r"\2\1", " ".join(text.split()))
     clocks = list(_CLOCK.finditer(text))
     if not clocks and (words or weekdays):
-        advice_start = f'"{text}" has no time of day; write it' if text else "add the time of day,"
-        raise ValueError(f'{advice_start} as in "yesterday 14:30"')
+        if text:
+            raise ValueError(f'"{text}" has no time of day; write it as in "yesterday 14:30"')
+        raise ValueError('add the time of day, as in "yesterday 14:30"')
     if len(clocks) != 1:
         raise unusable(clocks[1][0] if clocks else text)
     clock, nanoseconds = _read_clock(clocks[0])
@@ -73,7 +74,10 @@ def parse_calendar_text(text: str, now: datetime) -> tuple[datetime, int, tzinfo
     zone = named.zone
     abbreviation = named.abbreviation if zone is named.region else ""
     today = now.astimezone(zone).date()
-    weekday = [day[:3] for day in _DAYS].index(weekdays[0][:3].title()) if weekdays else None
+    weekday = None
+    if weekdays:
+        short_names = [name[:3] for name in _DAYS]
+        weekday = short_names.index(weekdays[0][:3].title())
     if not given:
         day = today - timedelta(days=_days_back(today, "".join(words).lower(), weekday))
     elif words or not given >= {"month", "day"}:
@@ -82,7 +86,8 @@ def parse_calendar_text(text: str, now: datetime) -> tuple[datetime, int, tzinfo
         day = wall.date()
     else:  # journalctl omits the year, and December's lines are still read in January
         is_last_year = wall.date() - today.replace(year=wall.year) > _HALF_YEAR
-        day = wall.date().replace(year=today.year - is_last_year)
+        year = today.year - 1 if is_last_year else today.year
+        day = wall.date().replace(year=year)
     if weekday not in (None, day.weekday()):
         raise ValueError(
             f'{day} is a {_DAYS[day.weekday()]}, so "{weekdays[0]}" or the date is wrong'
@@ -92,7 +97,9 @@ def parse_calendar_text(text: str, now: datetime) -> tuple[datetime, int, tzinfo
     if moment > now and "year" not in given:
         advice = "add the year" if given else 'add "yesterday" or the date'
         raise ValueError(f"{moment:%Y-%m-%d %H:%M:%S %Z} is in the future; {advice}")
-    return moment, nanoseconds, moment.tzinfo if abbreviation else zone
+    if abbreviation:
+        zone = moment.tzinfo
+    return moment, nanoseconds, zone
 
 
 def localize(wall: datetime, zone: tzinfo | None, abbreviation: str = "") -> datetime:

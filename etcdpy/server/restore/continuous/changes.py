@@ -255,7 +255,8 @@ def _keys_to_delete(entry: Entry) -> Iterator[tuple[str, bytes]]:
     data = entry.data[HEADER_BYTES:]
     if machine == keys_machine.NUMBER and data[0] in (v3.DELETE_RANGE, v3.TXN):
         request = v3.decode(data).request
-        for operation in request.success if isinstance(request, TxnRequest) else [request]:
+        operations = request.success if isinstance(request, TxnRequest) else [request]
+        for operation in operations:
             if isinstance(operation, DeleteRangeRequest) and not operation.range_end:
                 yield "v3", operation.key
     elif machine == tree_machine.NUMBER:

@@ -75,10 +75,12 @@ def choose_route(
         catalog = choose_newest(catalogs)
         point = _end_of(url, catalog, catalogs)
         catalogs = [catalog]
-    candidates = (
-        _find_route(catalog, (exact or {}).get(catalog.timeline, point)) for catalog in catalogs
-    )
-    routes = [route for route in candidates if route]
+    exact_points = exact or {}
+    routes: list[Route] = []
+    for catalog in catalogs:
+        route = _find_route(catalog, exact_points.get(catalog.timeline, point))
+        if route:
+            routes.append(route)
     if not routes:
         raise ConfigError(_explain_miss(url, catalogs, point))
     if len(routes) > 1:

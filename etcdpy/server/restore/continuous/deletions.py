@@ -73,7 +73,7 @@ class DeletionGrouper:
             self._created.update(dict.fromkeys(created, entry.position))
         self._waiting.append((entry, deletion))
         while self._waiting:
-            oldest = self._waiting[0][1]
+            _, oldest = self._waiting[0]
             if oldest is not None and oldest.is_open:
                 if not oldest.has_ended_by(entry.time_ms):
                     return

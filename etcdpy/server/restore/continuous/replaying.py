@@ -36,7 +36,7 @@ def replay(
         return point.axis is Axis.TIME or _has_reached(state, point)
     total = point.value - start if point.axis is Axis.INDEX else 0
     progress = Progress("replaying the log", total, "entries")
-    seen_last = 0  # of the intact segments
+    seen_last = 0  # the highest log index in the intact segments
     # The name and the applied entries of the segment that advanced the state last.
     applied_name = ""
     applied: list[Entry] = []
@@ -75,9 +75,8 @@ def download_segments(
     runs = [run for run in span.segments if run.last > start]
     end = point.value if point.axis is Axis.INDEX else span.last_index
     listed = list_runs(archive, timeline, runs, end)
-    needed = (
-        info for info in takewhile(lambda info: info.first <= end, listed) if info.last > start
-    )
+    up_to_end = takewhile(lambda info: info.first <= end, listed)
+    needed = (info for info in up_to_end if info.last > start)
     return download_ahead(needed, archive.get_segment, lambda info: info.size_bytes)
 
 

@@ -104,7 +104,8 @@ class _SpoolingArchive(Archive):
                 data = os.pread(self.file.fileno(), info.size_bytes, offset)
         with self._reading(info.name):
             is_new = len(data) != info.size_bytes
-            data = self.target.get(info.name) if is_new else data
+            if is_new:
+                data = self.target.get(info.name)
             segment = objects.decode_segment(self._unseal(info.name, data), info)
         with self.lock, suppress(OSError):  # without room, it is fetched again
             file = self.file

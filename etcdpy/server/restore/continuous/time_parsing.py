@@ -78,7 +78,11 @@ def _parse_date(match: re.Match[str]) -> tuple[int, tzinfo | None]:
     """Read RFC 3339 and its variants, where a date alone is its midnight."""
     year, month, day, hour, minute, second = (int(part or 0) for part in match.groups()[:6])
     decimals, utc, sign, zone_hours, zone_minutes, name = match.groups()[6:]
-    zone = offset_of(sign, zone_hours, zone_minutes) if sign else UTC if utc else None
+    zone: tzinfo | None = None
+    if sign:
+        zone = offset_of(sign, zone_hours, zone_minutes)
+    elif utc:
+        zone = UTC
     try:
         wall = datetime(year, month, day, hour, minute, second)
     except ValueError as error:

@@ -214,7 +214,8 @@ class _TimelineCheck:
             state = loader.load(info, checks_records=True)
             if expected is not None:
                 summary = _summary_of(state)
-                if parts := [part for part in summary if summary[part] != expected[part]]:
+                parts = [part for part in summary if summary[part] != expected[part]]
+                if parts:
                     note(
                         f"{self._url}/{info.name} and the log before it lead to different"
                         f" {', '.join(parts)}"
@@ -304,7 +305,7 @@ def _summary_of(state: State) -> dict[str, object]:
         keys.update(
             b"".join(record if is_loaded(record) else metadata_of(record) for record in part)
         )
-    rows = sorted(repr(item) for _, items in state_rows(store, LATEST) for item in items)
+    rows = sorted(repr(record) for _, records in state_rows(store, LATEST) for record in records)
     return {
         "revisions": (store.revision, store.compacted),
         "v3 keys": keys.digest(),

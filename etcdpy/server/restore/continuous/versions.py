@@ -50,10 +50,8 @@ class Touch(NamedTuple):
 
     def without_values(self) -> "Touch":
         """Return a copy that has only the digests of a v2 key's values."""
-        old, new = (
-            version and Version(version.digest, version.limit)
-            for version in (self.before, self.after)
-        )
+        old = Version(self.before.digest, self.before.limit) if self.before else None
+        new = Version(self.after.digest, self.after.limit) if self.after else None
         return Touch(self.key, old, new, self.root)
 
     def concerns(self, api: str, prefix: bytes) -> bool:
@@ -102,14 +100,18 @@ class TreeCopy:
                 nodes += walk_paths(node, path)
             for node_path, copied_node in nodes:
                 value = copied_node.value if copied_node.children is None else None
-                name = node_path.removeprefix(KEYS_ROOT) + b"/" * (value is None)
+                name = node_path.removeprefix(KEYS_ROOT)
+                if value is None:
+                    name += b"/"
                 if name != b"/":
                     self._put(name, Version(hash(value), copied_node.expiration_ns or 0, value))
 
     def apply(self, event: events.Event) -> Iterator[Touch]:
         """Follow an event, and yield what it did, parents first."""
         node = event.node
-        key = node.key.removeprefix(KEYS_ROOT) + b"/" * node.is_dir
+        key = node.key.removeprefix(KEYS_ROOT)
+        if node.is_dir:
+            key += b"/"
         is_inside = below(key.rstrip(b"/")).startswith(self._path)
         if not node.key.startswith(below(KEYS_ROOT)):
             return
