@@ -106,7 +106,8 @@ class CertificateMonitor:
                     expiries = read_expiries(settings.cert_file, settings.trusted_ca_file)
                     self._known[tls] = context, expiries
                     self._distrusted[tls] = tls in self._trusted and not _trusts_itself(tls)
-                for path, expiry_s in self._known[tls][1].items():
+                _, expiries = self._known[tls]
+                for path, expiry_s in expiries.items():
                     earliest[path] = min(expiry_s, earliest.get(path, expiry_s))
         return earliest
 
@@ -116,7 +117,8 @@ def _check_crl(path: str) -> None:
 
 
 def _describe_expired(expiries: dict[str, float]) -> list[str]:
-    return [f"the {text}" for expiry in expiries.items() if (text := describe_expiry(*expiry))]
+    texts = (describe_expiry(path, expiry_s) for path, expiry_s in expiries.items())
+    return [f"the {text}" for text in texts if text]
 
 
 def _trusts_itself(tls: ServerTls | ClientTls) -> bool:

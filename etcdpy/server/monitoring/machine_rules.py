@@ -41,9 +41,8 @@ class MachineRules:
             from etcdpy.server.backup.envelope import read_key_file  # noqa: PLC0415 - optional
 
             readers.append((config.backup_key_file, read_key_file))
-        self._readers = [
-            reader for reader in readers if os.path.isfile(reader[0])
-        ]  # a pipe is read once
+        # Only regular files are checked, because a pipe can be read only once.
+        self._readers = [(path, read) for path, read in readers if os.path.isfile(path)]
         self._began_s: float | None = None  # of the pass in progress
         self._found: list[Problem] = []
         self._segment = "", 0  # the path and inode of the log file that is being written
@@ -93,9 +92,11 @@ class MachineRules:
         if isinstance(files := storage.snapshots.files, MovingFiles):
             path, snapshots = map(files.with_current_paths, (path, snapshots))
         with suppress(OSError):
-            if (segment := (path, os.stat(path).st_ino))[0] != self._segment[0]:
-                self._segment = segment
-            elif segment != self._segment:
+            inode = os.stat(path).st_ino
+            known_path, known_inode = self._segment
+            if path != known_path:
+                self._segment = path, inode
+            elif inode != known_inode:
                 cause = f"{path} was replaced, so {self._name} would lose writes in a restart"
                 yield Problem(Name.DAMAGE, cause, _SAVE, CRITICAL)
         for directory in (parent(path), snapshots):
@@ -129,7 +130,11 @@ class MachineRules:
 
 
 def _addresses_of(urls: tuple[str, ...]) -> dict[tuple[str, str], str]:
-    addresses = ((*host_port(url), url) for url in urls if url.startswith("http"))
-    return {
-        ("127.0.0.1" if host == "localhost" else host, port): url for host, port, url in addresses
-    }
+    urls_by_address: dict[tuple[str, str], str] = {}
+    for url in urls:
+        if url.startswith("http"):
+            host, port = host_port(url)
+            if host == "localhost":
+                host = "127.0.0.1"
+            urls_by_address[host, port] = url
+    return urls_by_address

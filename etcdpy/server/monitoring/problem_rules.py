@@ -98,7 +98,7 @@ class ProblemRules:
             others = sorted(
                 member_id for member_id in flags if (flag, not is_own) in flags[member_id]
             )
-            if is_own or not others:  # the members that lack it report it
+            if is_own or not others:  # only the members that lack the flag report the difference
                 continue
             cause = f"{self._name} runs without --{flag}, unlike {names[others[0]]}"
             name = Name.BACKUP if flag == "backup-url" else Name.ACCESS

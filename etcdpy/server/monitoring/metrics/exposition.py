@@ -114,10 +114,10 @@ def render(
     return "".join(f"{part}\n" for part in parts).encode()
 
 
-def _lines_of(metric: Metric[S_contra], found: Value | Values | None) -> Iterator[str]:
-    if found is None:
+def _lines_of(metric: Metric[S_contra], reading: Value | Values | None) -> Iterator[str]:
+    if reading is None:
         return
-    values = found if isinstance(found, Mapping) else {(): found}
+    values = reading if isinstance(reading, Mapping) else {(): reading}
     for key, value in values.items():
         texts = (key,) if isinstance(key, str) else key
         if isinstance(value, Histogram | Distribution):
@@ -128,15 +128,18 @@ def _lines_of(metric: Metric[S_contra], found: Value | Values | None) -> Iterato
 
 
 def _lines_of_buckets(
-    metric: Metric[S_contra], labels: list[tuple[str, str]], found: Histogram | Distribution
+    metric: Metric[S_contra], labels: list[tuple[str, str]], observations: Histogram | Distribution
 ) -> Iterator[str]:
     assert metric.buckets is not None
     bounds = [*map(_render_bound, metric.buckets.bounds()), "+Inf"]
     cumulative_count = 0
-    for bound, count in zip(bounds, found.counts, strict=True):
+    for bound, count in zip(bounds, observations.counts, strict=True):
         cumulative_count += count
         yield f"{metric.name}_bucket{_render_labels([*labels, ('le', bound)])} {cumulative_count}"
-    total = found.total / metric.unit if isinstance(found, Histogram) else found.total
+    if isinstance(observations, Histogram):
+        total = observations.total / metric.unit
+    else:
+        total = observations.total
     yield f"{metric.name}_sum{_render_labels(labels)} {render_number(total)}"
     yield f"{metric.name}_count{_render_labels(labels)} {cumulative_count}"
 

@@ -95,9 +95,9 @@ def _describe_problems(
     reported = merge_problems(list_reported(parts)) if viewer.is_root else []
     space = (*_advise_on_space(parts, leader), *_advise_on_v2_quota(parts))
     advised = [*situation.remedies, *(Problem(Name.ALARM, "", text) for text in space)]
-    if split := [
-        problem for problem in reported if problem.name == Name.SPLIT
-    ]:  # the missing machines run
+    split = [problem for problem in reported if problem.name == Name.SPLIT]
+    if split:
+        # The machines that seem to be missing are running, so advice on the size would mislead.
         advised = [problem for problem in advised if problem.name != Name.SIZE] + split
     for member, sample in samples.items():
         advised += memory_use.check(names_of([member]), *sample.memory)

@@ -30,12 +30,11 @@ def align(outcomes: dict[int, Outcome]) -> dict[int, Outcome]:
     }
     window_s = max(sample.load.window_s for sample in samples.values() if sample.recorded_since_ms)
     empty = load_of(Snapshot(window_s, add_totals([]), 0, [], [], []))
-    return outcomes | {
-        member_id: sample._replace(
-            load=sample.load._replace(window_s=window_s) if sample.recorded_since_ms else empty
-        )
-        for member_id, sample in samples.items()
-    }
+    aligned = dict(outcomes)
+    for member_id, sample in samples.items():
+        load = sample.load._replace(window_s=window_s) if sample.recorded_since_ms else empty
+        aligned[member_id] = sample._replace(load=load)
+    return aligned
 
 
 def describe_period(
@@ -53,10 +52,12 @@ def describe_period(
             deletions += [(deletion, member.id) for deletion in outcome.deletions]
             for time_ms, duration_s, totals in outcome.load.history:
                 steps.setdefault(time_ms, []).append((duration_s, totals))
-    visible = [row for row in deletions if _can_see(viewer, row[0])]
+    visible = [
+        (deletion, member_id) for deletion, member_id in deletions if _can_see(viewer, deletion)
+    ]
     listed = sorted(visible, key=lambda row: importance_of(row[0]))[-query.rows_max :]
     listed.sort(key=lambda row: (row[0].time_ms, row[0].revision), reverse=True)
-    return {
+    fields: dict[str, Any] = {
         "period": {
             "since_ms": query.since_ms,
             "until_ms": min(query.until_ms, now_ms),
@@ -68,7 +69,10 @@ def describe_period(
         ],
         "deletions": [_describe(deletion, member_id, viewer) for deletion, member_id in listed],
         "deletions_count": len(visible),
-    } | ({} if len(visible) == len(deletions) else {"is_complete": False})
+    }
+    if len(visible) != len(deletions):
+        fields["is_complete"] = False
+    return fields
 
 
 def _can_see(viewer: Viewer, deletion: Deletion) -> bool:

@@ -65,10 +65,13 @@ class Query(NamedTuple):
 
     def resolve(self, now_ms: int) -> "Query":
         """Return the query of a period with Unix times and a step length."""
-        since_ms, until_ms = (
-            max(1, now_ms + time_ms) if time_ms < 0 else time_ms
-            for time_ms in (self.since_ms, self.until_ms)
-        )
+        since_ms = self.since_ms
+        until_ms = self.until_ms
+        # A negative time is relative to now.
+        if since_ms < 0:
+            since_ms = max(1, now_ms + since_ms)
+        if until_ms < 0:
+            until_ms = max(1, now_ms + until_ms)
         step_s = self.step_s or choose_step_s(now_ms - since_ms)
         return self._replace(since_ms=since_ms, until_ms=until_ms, step_s=step_s)
 

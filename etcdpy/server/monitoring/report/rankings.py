@@ -37,7 +37,8 @@ class Ranking(NamedTuple):
 def rank_clients(loads: Sequence[Load], viewer: Viewer, query: Query) -> Ranking:
     """Return the report's `clients`."""
     sums: dict[tuple[str, bytes, str], _Rates] = {}
-    # The prefix from the member that has most of the client's requests, after that number.
+    # For each client, the request count, the prefix's API and the prefix from the member that
+    # has most of the client's requests.
     busiest: dict[tuple[str, bytes, str], tuple[int, str, bytes]] = {}
     for load in loads:
         if load.clients:
@@ -46,7 +47,8 @@ def rank_clients(loads: Sequence[Load], viewer: Viewer, query: Query) -> Ranking
             _add_rates(sums, clients, counts, load.window_s)
             prefixes = zip(counts[_REQUESTS], prefix_apis, paths, strict=True)
             for client, prefix in zip(clients, prefixes, strict=True):
-                if prefix[1] and prefix >= busiest.get(client, prefix):
+                _, prefix_api, _ = prefix
+                if prefix_api and prefix >= busiest.get(client, prefix):
                     busiest[client] = prefix
     visible = [client for client in sums if viewer.can_see_client(*client)]
     rows = []
@@ -99,7 +101,9 @@ def rank_waiting(parts: Sequence[Part], viewer: Viewer, query: Query) -> Ranking
         for queued in outcome.queued
     ]
     visible = [
-        row for row in waiting if viewer.can_see_client(row[1].kind, row[1].name, row[1].api)
+        (member, queued)
+        for member, queued in waiting
+        if viewer.can_see_client(queued.kind, queued.name, queued.api)
     ]
     visible.sort(key=lambda row: row[1].longest_s, reverse=True)
     rows = [

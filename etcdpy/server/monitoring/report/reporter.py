@@ -59,7 +59,10 @@ class Reporter:
             query = query.resolve(now_ms)
             if query.since_ms >= query.until_ms:
                 raise RpcError(Code.INVALID_ARGUMENT, "etcdserver: since must be before until")
-        outcomes = await (self._collect_period(query) if query.since_ms else self._collect(query))
+        if query.since_ms:
+            outcomes = await self._collect_period(query)
+        else:
+            outcomes = await self._collect(query)
         failures = {peer.member_id: peer.dial_failure for peer in self._sources.transport.peers}
         parts = [
             Part(member, outcomes.get(member.id, UNREACHABLE), failures.get(member.id))
@@ -76,14 +79,12 @@ class Reporter:
         }
         if viewer.is_root:
             transport = self._sources.transport
-            for (member, *_), row in zip(parts, document["members"], strict=True):
-                is_own = member.id == own_id
-                store = (
-                    transport.identity.store_id
-                    if is_own
-                    else transport.bindings.expected(member.id)
-                )
-                row["store_id"] = public_part(store).hex()
+            for part, row in zip(parts, document["members"], strict=True):
+                if part.member.id == own_id:
+                    store_id = transport.identity.store_id
+                else:
+                    store_id = transport.bindings.expected(part.member.id)
+                row["store_id"] = public_part(store_id).hex()
         if query.since_ms:
             document |= describe_period(parts, viewer, query, now_ms)
         return json.dumps(document, separators=(",", ":")).encode()

@@ -210,15 +210,17 @@ def decode_sample(data: bytes) -> Sample:
     """Decode and validate a peer's sample. Raises: ValueError."""
     try:
         unpacked = msgpack.unpackb(data, strict_map_key=False)
+        # The array has the fields of `Sample` in order. An older release sends fewer of them.
         state, alarms, matches, backup, load, *newer = read_array(unpacked)
         readiness, waits, joiners, *newest = newer or (["", False], [], [])
-        recorded_since_ms, deletions, *build = newest or (0, [])
-        queued = read_array(build[2], QUEUED_MAX) if len(build) > 2 else []
-        problems = read_array(build[6], PROBLEMS_MAX) if len(build) > 6 else []
-        is_compiled = build[0] if build else None
+        recorded_since_ms, deletions, *extras = newest or (0, [])
+        queued = read_array(extras[2], QUEUED_MAX) if len(extras) > 2 else []
+        problems = read_array(extras[6], PROBLEMS_MAX) if len(extras) > 6 else []
+        is_compiled = extras[0] if extras else None
         if not isinstance(is_compiled, bool | None):
             raise ValueError("the kind of build is not a boolean")
-        if not isinstance(package_build := build[7] if len(build) > 7 else "", str):
+        package_build = extras[7] if len(extras) > 7 else ""
+        if not isinstance(package_build, str):
             raise ValueError("the package's build number is not a string")
         if type(recorded_since_ms) is not int or recorded_since_ms < 0:
             raise ValueError("the start of the records is not a time")
@@ -234,11 +236,11 @@ def decode_sample(data: bytes) -> Sample:
             recorded_since_ms,
             [_read_deletion(deletion) for deletion in read_array(deletions, DELETIONS_MAX)],
             is_compiled,
-            _read_record(Trouble, build[1]) if len(build) > 1 else Trouble(),
+            _read_record(Trouble, extras[1]) if len(extras) > 1 else Trouble(),
             tuple(_read_record(Queued, fields) for fields in queued),
-            _read_record(Memory, build[3]) if len(build) > 3 else Memory(),
-            _read_record(OldFiles, build[4]) if len(build) > 4 else OldFiles(),
-            _read_record(V2Space, build[5]) if len(build) > 5 and build[5] is not None else None,
+            _read_record(Memory, extras[3]) if len(extras) > 3 else Memory(),
+            _read_record(OldFiles, extras[4]) if len(extras) > 4 else OldFiles(),
+            _read_record(V2Space, extras[5]) if len(extras) > 5 and extras[5] is not None else None,
             tuple(_read_record(Problem, problem) for problem in problems),
             package_build[:TEXT_LENGTH_MAX],
         )

@@ -135,19 +135,18 @@ def _merge_advice(
     for part in parts:
         if part.trouble.remedy and part.trouble.state not in _ADVISED_BY_STATE:
             names.setdefault(part.trouble, []).append(_name(part.member))
-    own = [
-        _PROBLEMS.get(trouble.state, Problem(Name.MEMBER, ""))._replace(
-            remedy=f"{', '.join(sorted(names[trouble]))}: {trouble.cause}; {trouble.remedy}."
-        )
-        for trouble in names
-    ]
+    own: list[Problem] = []
+    for trouble, member_names in names.items():
+        problem = _PROBLEMS.get(trouble.state, Problem(Name.MEMBER, ""))
+        affected = ", ".join(sorted(member_names))
+        own.append(problem._replace(remedy=f"{affected}: {trouble.cause}; {trouble.remedy}."))
     if any(
         isinstance(part.outcome, Sample) and part.trouble.state == State.REJECTED for part in parts
     ):
-        return own  # the members that it cannot reach may well work
+        return own  # the members that a rejected member cannot reach may well work
     quorum_remedies = [trouble.remedy for trouble in names if trouble.state == State.NO_QUORUM]
     if any(remedy.startswith(RENEW_CERTIFICATES) for remedy in quorum_remedies):
-        return own  # and so may these
+        return own  # members that are unreachable because of certificates may well work
     advice = _advise(states, size, is_quorum_advised=bool(quorum_remedies))
     return [*own, *(Problem(name, "", text) for name, text in advice)]
 
