@@ -34,5 +34,6 @@ def public_command_line(words: Sequence[str]) -> list[str]:
         else:
             shown.append(word)
             is_flag = word.startswith("-") and not equals and flag in VALUE_TYPES
-            pending = flag if is_flag and VALUE_TYPES[flag].yaml_type != "bool" else ""
+            if is_flag and VALUE_TYPES[flag].yaml_type != "bool":
+                pending = flag
     return shown

@@ -68,8 +68,8 @@ def _replace_invalid_bytes(text: str) -> str:
 def _normalise_spaces(text: str) -> str:
     """Outside quotes, replace Unicode spaces with ASCII spaces and remove zero-width ones."""
 
-    def replace(found: re.Match[str]) -> str:
-        part = found.group()
+    def replace(match: re.Match[str]) -> str:
+        part = match.group()
         if part[0] in "'\"":
             return part
         return "" if part in _ZERO_WIDTH else " "

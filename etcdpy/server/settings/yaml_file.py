@@ -281,8 +281,8 @@ def _type_error(setting: Setting, node: yaml.Node) -> ConfigFileError:
     )
 
 
-def _cannot_unmarshal(found: str, field: str, wanted: str) -> str:
-    return f"{WRONG_TYPE}{found} into Go struct field {field} of type {wanted}"
+def _cannot_unmarshal(given_type: str, field: str, wanted_type: str) -> str:
+    return f"{WRONG_TYPE}{given_type} into Go struct field {field} of type {wanted_type}"
 
 
 _NODE_DESCRIPTIONS: dict[type, str] = {yaml.SequenceNode: "a list", yaml.MappingNode: "a map"}

@@ -50,9 +50,8 @@ def _read(given: dict[str, object], name: str, kind: type[int]) -> int:
     """Return an integer or boolean field, or 0 if it is missing. Raises: ConfigError."""
     value = given.get(name, kind())
     if type(value) is not kind:
-        given_type = {bool: "bool", str: "string", list: "array", dict: "object"}.get(
-            type(value), "number"
-        )
+        json_types = {bool: "bool", str: "string", list: "array", dict: "object"}
+        given_type = json_types.get(type(value), "number")
         raise ConfigError(
             f"invalid log rotation config: json: cannot unmarshal {given_type} into Go struct field"
             f" logRotationConfig.Logger.{name} of type {kind.__name__}"
