@@ -285,9 +285,8 @@ def _call(
 def _call_or_queue(server: Server, work: Callable[[Member], Coroutine[Any, Any, None]]) -> None:
     """Run `work` and wait for it. A paused member runs it as soon as it is resumed."""
     future = _submit(server, work)
-    while (
-        not future.done()
-        and (server_status := status(server)).is_running
-        and not server_status.is_paused
-    ):
+    while not future.done():
+        server_status = status(server)
+        if not server_status.is_running or server_status.is_paused:
+            return
         futures.wait([future], POLL_S)

@@ -37,9 +37,10 @@ def damage(server: Server) -> None:
     """Kill a member, corrupt its write-ahead log, and start it again without waiting."""
     control.kill(server)
     files = Path(server.data_dir, LOG_NAME).glob("*")
+    segments = [path for path in files if names.SEGMENT.fullmatch(path.name)]
     # The newest segment holds the vote, so no snapshot makes up for it. A wiped member has none.
-    if path := max((file for file in files if names.SEGMENT.fullmatch(file.name)), default=None):
-        with path.open("r+b") as file:
+    if segments:
+        with max(segments).open("r+b") as file:
             file.seek(FILE_HEADER.size)
             file.write(_GARBAGE)
     server.start(wait=False)

@@ -170,7 +170,8 @@ class Instance(Host):
         if self.stage is not Stage.ENDED:
             self.stage = Stage.ENDED
             sockets = [listener.socket for kind in self.plan.listeners for listener in kind]
-            sockets += self.loop.sockets if self.loop is not None else ()
+            if self.loop is not None:
+                sockets += self.loop.sockets
             forks.disconnect([*self._locks, *(sock.fileno() for sock in sockets)])
 
     # The instance's thread
@@ -345,7 +346,7 @@ class Instance(Host):
         plan = self.plan
         if plan.joining.is_first:
             self._electing = spawn(hurry_election(member), "first election")
-        # They stay open for the member that may replace this one.
+        # The listeners stay open for the member that may replace this one.
         if plan.config.repairs_itself or plan.is_in_cluster:
             borrowed = (
                 [listener._replace(is_borrowed=True) for listener in kind] for kind in listeners

@@ -80,7 +80,8 @@ class Slot:
         self._sockets.close()
         values = self.values or self.given | values
         config = self.config if values == self.given and not self.has_started else None
-        config = config or make_config(_complete(values))
+        if config is None:
+            config = make_config(_complete(values))
         try:
             listeners = self._listeners = listen(config, self._sockets)
         except errors.ConfigError as error:
