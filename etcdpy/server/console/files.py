@@ -93,8 +93,8 @@ def _make_variant(body: bytes, content_headers: bytes) -> _Variant:
 
 
 def _accepts_gzip(accepted: str) -> bool:
-    for item in accepted.lower().split(","):
-        coding, _, weight = item.partition(";")
+    for preference in accepted.lower().split(","):
+        coding, _, weight = preference.partition(";")
         if coding.strip() == "gzip":
             return not _ZERO_WEIGHT(weight.strip())
     return False
