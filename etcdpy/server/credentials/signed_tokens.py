@@ -78,4 +78,5 @@ def _is_current(claims: dict[str, Any], now_s: float) -> bool:
     starts_s = claims.get("nbf", 0), claims.get("iat", 0)
     if not all(isinstance(time_s, int | float) for time_s in (expires_s, *starts_s)):
         return False
-    return bool(all(start_s < int(now_s) + 1 for start_s in starts_s) and now_s < expires_s)
+    has_started = all(start_s < int(now_s) + 1 for start_s in starts_s)
+    return bool(has_started and now_s < expires_s)
