@@ -118,10 +118,13 @@ class Condition:
 
     def _update(self) -> None:
         ranked = sorted(self._parts.values(), key=lambda reason: _RANKS[reason.state])
-        current, after = [*ranked, SERVING, SERVING][:2]
+        current = ranked[0] if ranked else SERVING
+        runner_up = ranked[1] if len(ranked) > 1 else SERVING
         self._is_open = not any(reason.state in _CLOSED for reason in ranked)
-        if current.state is State.STARTING and after.problem:  # which is why the start lasts
-            current = Reason(State.STARTING, f"{current.cause}: {after.cause}", after.remedy)
+        if current.state is State.STARTING and runner_up.problem:
+            # That problem explains why the start has not finished.
+            cause = f"{current.cause}: {runner_up.cause}"
+            current = Reason(State.STARTING, cause, runner_up.remedy)
         if current != self.current:
             self.current = current
             for listener in self._listeners:

@@ -180,4 +180,9 @@ def _query_addresses(name: str) -> list[str]:
         return listed
     # Passing bytes avoids importing the IDNA codec.
     address_infos: list[Any] = socket.getaddrinfo(name.encode(), None, type=socket.SOCK_STREAM)
-    return [f"{at[0]}%{at[3]}" if at[3:] and at[3] else at[0] for *_, at in address_infos]
+    addresses: list[str] = []
+    for *_, socket_address in address_infos:
+        ip = socket_address[0]
+        scope_id = socket_address[3] if len(socket_address) > 3 else 0  # only IPv6 has one
+        addresses.append(f"{ip}%{scope_id}" if scope_id else ip)
+    return addresses

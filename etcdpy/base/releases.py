@@ -21,7 +21,9 @@ class Release(NamedTuple):
 def parse_release(text: str) -> Release | None:
     """Parse a version number, or return None if `text` is not one."""
     match = _RELEASE.fullmatch(text)
-    return None if match is None else Release(int(match[1]), int(match[2]), int(match[3] or 0))
+    if match is None:
+        return None
+    return Release(major=int(match[1]), minor=int(match[2]), patch=int(match[3] or 0))
 
 
 def without_patch(version: str) -> str:

@@ -104,7 +104,9 @@ async def lookup_host(host: str) -> list[str]:
         raise _lookup_error(host, _system_resolver(), reason) from error
     except (OSError, UnicodeError) as error:
         raise _lookup_error(host, _system_resolver(), _NO_SUCH_HOST) from error
-    addresses = dict.fromkeys(str(address[4][0]) for address in address_infos)
+    addresses = dict.fromkeys(
+        str(socket_address[0]) for _, _, _, _, socket_address in address_infos
+    )
     return sorted(addresses, key=lambda address: ":" in address)
 
 

@@ -10,7 +10,8 @@ def drop_tracebacks(error: BaseException) -> None:
     pending: list[BaseException | None] = [error]
     seen: set[int] = set()
     while pending:
-        if (linked_error := pending.pop()) is not None and id(linked_error) not in seen:
+        linked_error = pending.pop()
+        if linked_error is not None and id(linked_error) not in seen:
             seen.add(id(linked_error))
             linked_error.__traceback__ = None
             pending += (linked_error.__cause__, linked_error.__context__)

@@ -64,5 +64,6 @@ def find_repair_kind(finding: RecoveryWarning) -> RepairKind | None:
         return finding.kind
     if isinstance(finding, TornTail):
         return RepairKind.WAL_TAIL
-    is_broken = isinstance(finding, SnapshotSkipped) and finding.path
-    return RepairKind.SNAPSHOT if is_broken else None
+    if isinstance(finding, SnapshotSkipped) and finding.path:  # only a corrupt one is kept
+        return RepairKind.SNAPSHOT
+    return None

@@ -136,7 +136,7 @@ class Storage:
         # yet.
         wal = Wal.resume(files, data_dir.wal_path, scanned, choice.log.end, limits)
         findings += snapshots.clean_up(listing.leftovers, choice.skipped)
-        if choice.found is not None and choice.found.is_received:
+        if choice.snapshot is not None and choice.snapshot.is_received:
             snapshots.adopt(choice.meta)
         storage = cls(wal, snapshots, choice.meta, choice.log, limits)
         if recorded.position == UNKNOWN_END:
@@ -144,13 +144,16 @@ class Storage:
         if recorded.is_damaged:
             detail = "its checksum was wrong; it is written again from the log"
             findings.append(Repaired(RepairKind.WAL_END, storage._end_file.path, detail))
-        data_dir.repairs.update(filter(None, map(find_repair_kind, findings)))
+        for finding in findings:
+            repair_kind = find_repair_kind(finding)
+            if repair_kind is not None:
+                data_dir.repairs[repair_kind] += 1
         rows = _rows(snapshots, choice)
         metadata = scanned.segments[-1].header.metadata
         return Recovered(storage, metadata, rows, choice.level, tuple(findings))
 
     def _reset_end_file(self) -> None:
-        """Give the record of the log's end its disk space and descriptor while there are some."""
+        """Write the file for the log's end now, before disk space or descriptors can run out."""
         with suppress(OSError):  # `record_end` tries again, and reports the error
             self._end_file.write(UNKNOWN_END)
 
@@ -187,7 +190,9 @@ class Storage:
 
     def term(self, index: int) -> int:
         view = self._view
-        return (view if index >= view.compacted_index else self._spans).term(index)
+        if index >= view.compacted_index:
+            return view.term(index)
+        return self._spans.term(index)
 
     def entries(self, low: int, high: int, bytes_max: int) -> list[Entry]:
         first = self._view.compacted_index + 1
@@ -195,10 +200,12 @@ class Storage:
             self._replayed = []
             return self._view.entries(low, high, bytes_max)
         replayed = self._replayed
-        if not replayed or not replayed[0][1] <= low <= replayed[-1][1]:
-            replayed = self._replayed = self._read(self._spans.read_range(low, first), maxsize)
-        start = low - replayed[0][1]
-        return prefix_within(replayed, start, min(start + high - low, len(replayed)), bytes_max)
+        if not replayed or not replayed[0].index <= low <= replayed[-1].index:
+            replayed = self._read(self._spans.read_range(low, first), maxsize)
+            self._replayed = replayed
+        start = low - replayed[0].index
+        end = min(start + high - low, len(replayed))
+        return prefix_within(replayed, start, end, bytes_max)
 
     def reader(self, low: int, high: int, bytes_max: int) -> Callable[[], list[Entry]]:
         assert high <= self._view.compacted_index + 1
@@ -264,7 +271,9 @@ class Storage:
             for segment, following in pairwise(segments)
             if following.header.last_index > meta.index
         ]
-        paths += [segments[-1].path, *([self.snapshots.path_of(meta)] if meta.index else [])]
+        paths.append(segments[-1].path)
+        if meta.index:
+            paths.append(self.snapshots.path_of(meta))
         try:
             for path in paths:
                 self._files.close(self._files.open(path))
@@ -279,9 +288,9 @@ class Storage:
         """Return the WAL's segments, each with the offset at which its durable frames end."""
         sequence, offset = self._wal.durable_end  # first, because the writer may rotate meanwhile
         segments = self._wal.segments[:]
-        ends = {sequence: offset} | {
-            segment.header.sequence - 1: segment.header.previous.end for segment in segments
-        }
+        ends = {sequence: offset}
+        for segment in segments:  # each header records where the previous segment ends
+            ends[segment.header.sequence - 1] = segment.header.previous.end
         return [
             (segment, ends[segment.header.sequence])
             for segment in segments
@@ -434,7 +443,7 @@ class Storage:
 
 def _rows(snapshots: Snapshots, choice: RecoveryPoint) -> Iterator[tuple[int, list[SnapshotRow]]]:
     """Yield the rows of the chosen snapshot, if there is one."""
-    if choice.found is None:
+    if choice.snapshot is None:
         return
     with snapshots.open(choice.meta) as reader:
         yield from reader.rows()

@@ -103,7 +103,8 @@ class EtcdCluster(Deployment):
         If it can reach a quorum, wait until it is ready to serve clients.
         """
         self._call(control.restart, self._check(member), wait=False)
-        if member in (quorum := self._find_quorum()):
+        quorum = self._find_quorum()
+        if member in quorum:
             for voter in quorum:  # also those that were restarted before there was a quorum
                 voter.start(timeout=_LEADER_TIMEOUT_S)
 

@@ -28,10 +28,10 @@ class BoltFile:
         try:
             self._file_bytes = self._file.seek(0, os.SEEK_END)
             meta = self._newest_meta()
-            self._page_bytes = meta[2]
-            root = meta[4]
-            # size of the pages in use; the file may be longer
-            self.size_bytes = self._page_bytes * meta[7]
+            _, _, page_bytes, _, root, _, _, page_count, _ = meta  # see `pages.META_BODY`
+            self._page_bytes = page_bytes
+            # This is the size of the pages in use. The file may be longer.
+            self.size_bytes = page_bytes * page_count
             self.buckets = dict(self._walk(root, b"", 1))  # sorted by name
         except BaseException:
             self._file.close()

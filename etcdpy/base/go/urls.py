@@ -146,7 +146,12 @@ def _split_body(text: str) -> tuple[Url, str]:
     if text.startswith(":"):
         raise ValueError("missing protocol scheme")
     match = _SCHEME.fullmatch(text)
-    scheme, rest = (match[1].lower(), match[2]) if match else ("", text)
+    if match:
+        scheme = match[1].lower()
+        rest = match[2]
+    else:
+        scheme = ""
+        rest = text
     rest, has_query, query_text = rest.partition("?")
     query = query_text if has_query else None
     userinfo = None

@@ -77,11 +77,10 @@ def _check_files(
                 f" {len(intact)} snapshots, {len(check.states)} version files"
             )
             point = _check_content(data_dir, versions, segments, intact, report)
-        used = (
-            usable[:1]
-            if point is None
-            else [snapshot for snapshot in intact if snapshot.info == point.found]
-        )
+        if point is None:
+            used = usable[:1]
+        else:
+            used = [snapshot for snapshot in intact if snapshot.info == point.snapshot]
         lost_count = check.check_values(used[0].manifest if used else [], segments)
     if point is None:
         report.show(f"remedy: the member cannot start; {describe_remedy(*layout)}")
@@ -170,7 +169,8 @@ def _find_usable(
     installed = None
     if segments and any(snapshot.info.is_received for snapshot in intact):
         with suppress(FatalError):  # the check of the content reports it
-            installed = choose(snapshots, [snapshot.info for snapshot in intact], segments, 0).found
+            candidates = [snapshot.info for snapshot in intact]
+            installed = choose(snapshots, candidates, segments, 0).snapshot
     return [
         snapshot
         for snapshot in intact
@@ -207,8 +207,8 @@ def _check_content(
                     report.add_problem(str(error))
                 raise CorruptSnapshotError(str(error)) from error
             except CorruptSnapshotError as error:
-                if point.found is not None:
-                    report.add_problem(f"{point.found.path}: {error}")
+                if point.snapshot is not None:
+                    report.add_problem(f"{point.snapshot.path}: {error}")
                 raise
 
         try:
@@ -238,8 +238,8 @@ def _replay(
     """Apply the whole log, since the stored commit index can lag. Raises: FatalError."""
     store = states.get(KEYS)
     tree = states.get(TREE)
-    if tree is None and point.found is not None:
-        raise FatalError(f"{point.found.path}: it lacks the v2 store and the members")
+    if tree is None and point.snapshot is not None:
+        raise FatalError(f"{point.snapshot.path}: it lacks the v2 store and the members")
     replayer = Replayer(
         Store(FIRST_REVISION, scratch.new_engine()) if store is None else store,
         Tree() if tree is None else tree,

@@ -79,13 +79,13 @@ def accept_snapshot(
     data_dir: DataDir, restorers: Restorers, states: dict[int, Any], choice: RecoveryPoint
 ) -> None:
     """Fill `states` from the chosen snapshot. Raises: Damage if it is incomplete."""
-    if choice.found is None:
+    if choice.snapshot is None:
         if _was_restored(data_dir, choice):
             raise CorruptSnapshotError(
                 "the member was restored from a backup, whose keys are not in the log"
             )
         return
-    with SnapshotReader(data_dir.files, choice.found.path, data_dir.store_id) as reader:
+    with SnapshotReader(data_dir.files, choice.snapshot.path, data_dir.store_id) as reader:
         try:
             states.update(restore(reader.rows(), restorers))
         except ContentError as error:

@@ -34,7 +34,7 @@ from etcdpy.store.wal.durable_end import END_NAME, UNKNOWN_END, read_durable_end
 from etcdpy.store.wal.record import decode_segment_header
 
 _HEADER_BYTES = 64 << 10  # far more than a segment's header, which has about 100 bytes
-#: No repair follows by itself, because a lost disk looks like one that is not mounted.
+#: The member does not repair this itself, because a lost disk looks like one that is not mounted.
 _LOST_DISK_REMEDY = (
     "; check that the disks of --data-dir and --wal-dir are mounted; if one is lost and the other"
     " members have a quorum, move both directories aside and replace this member, which"
@@ -45,7 +45,9 @@ _LOST_DISK_REMEDY = (
 
 def reject_etcd(files: Files, path: str, names: list[str]) -> None:
     """Raise ConfigError if the directory, which holds `names`, contains etcd's data."""
-    evidence = find_member_file(files, path) or (PROXY_FILE if is_proxy_dir(files, path) else "")
+    evidence = find_member_file(files, path)
+    if not evidence and is_proxy_dir(files, path):
+        evidence = PROXY_FILE
     if evidence and FORMAT_NAME in names:
         raise ConfigError(
             f"{path} holds data of etcdpy and of etcd ({evidence}): nothing in it was changed; "
@@ -64,10 +66,10 @@ def reject_etcd(files: Files, path: str, names: list[str]) -> None:
         )
 
 
-def check_fresh(files: Files, layout: Layout, found: Format | None) -> None:
+def check_fresh(files: Files, layout: Layout, format_file: Format | None) -> None:
     """Raise ConfigError unless a store can be created without hiding or clearing another's data.
 
-    `found` is the content of the format file. If it says `ready`, `member/` has been removed.
+    `format_file` is the content of the format file. If it says `ready`, `member/` has been removed.
     """
     legacy = layout.legacy_directories
     member = layout.member_directories
@@ -75,12 +77,12 @@ def check_fresh(files: Files, layout: Layout, found: Format | None) -> None:
         raise ConfigError(f"{legacy.wal_path} holds the write-ahead log of an etcd ({etcd_file})")
     logs = dict.fromkeys((legacy.wal_path, join(layout.path, LOG_NAME)))
     segments = [path for log in logs for path in _find(files, log, SEGMENT)]
-    if found is not None and found.state != READY:
+    if format_file is not None and format_file.state != READY:
         for path in segments:
-            if _read_store_id(files, path) != found.store_id:
+            if _read_store_id(files, path) != format_file.store_id:
                 raise ConfigError(f"{path}: belongs to another data directory than {layout.path}")
         return
-    if found is not None:
+    if format_file is not None:
         left = segments + _find(files, join(layout.path, VERSIONS_NAME), VERSION_FILE)
         for directories in (legacy, member):
             left += _find(files, directories.snapshots_path, SNAPSHOT)
@@ -91,7 +93,8 @@ def check_fresh(files: Files, layout: Layout, found: Format | None) -> None:
                 f" remove the store's remaining files to reset the member"
             )
         return
-    for wal_path, snapshots_path in (legacy, (join(layout.path, LOG_NAME), member.snapshots_path)):
+    in_member = (join(layout.path, LOG_NAME), member.snapshots_path)
+    for wal_path, snapshots_path in (legacy, in_member):
         segments = _find(files, wal_path, SEGMENT)
         snapshots = _find(files, snapshots_path, SNAPSHOT)
         if segments or snapshots:
@@ -113,7 +116,9 @@ def check_log(files: Files, layout: Layout, store: Format) -> None:
     segments = _find(files, wal_path, SEGMENT)
     own_path = join(layout.path, LOG_NAME)
     has_own = wal_path != own_path and _find(files, own_path, SEGMENT)
-    hint = f"; {own_path} has a log: move it into {wal_path}, or omit --wal-dir" if has_own else ""
+    hint = ""
+    if has_own:
+        hint = f"; {own_path} has a log: move it into {wal_path}, or omit --wal-dir"
     if not segments:
         problem = (
             f"the write-ahead log of data directory {layout.path} is missing: no segment in"
@@ -172,4 +177,5 @@ def _read_store_id(files: Files, path: str) -> bytes:
     """Return the store ID in a segment's header. Raises: FatalError."""
     with opened(files, path) as handle:
         data = files.read(handle, 0, _HEADER_BYTES)
-    return decode_segment_header(data, path)[0].store_id
+    header, _ = decode_segment_header(data, path)
+    return header.store_id

@@ -100,7 +100,7 @@ class DataDir:
         self._files = files
         self.layout = layout
         self._moving_files = MovingFiles(files, layout.legacy_directories)
-        self._found: Format | None = None  # the format file, as the directory was opened
+        self._format_file: Format | None = None  # the format file, as the directory was opened
         self._store = Format(CREATING, b"", LEVEL_V2)
         self._version_max: int = LATEST
         self._upgrade_lock = threading.Lock()  # the log and a received snapshot can both upgrade
@@ -137,12 +137,13 @@ class DataDir:
         """
         path = normpath(path)
         reject_etcd(files, path, _list_data_dir(files, path))
-        layout = Layout(path, wal_path and normpath(wal_path))
+        layout = Layout(path, normpath(wal_path) if wal_path else wal_path)
         data_dir = cls(files, layout, _lock(files, path, LOCK_NAME))
         try:
             names = _list_data_dir(files, path)  # the previous owner may have changed them
             with nullcontext() if is_read_only else adding_remedy(*layout):
-                if store := data_dir._find_store(names, is_read_only=is_read_only):
+                store = data_dir._find_store(names, is_read_only=is_read_only)
+                if store is not None:
                     data_dir._open_store(store, is_read_only=is_read_only)
                 else:
                     data_dir._open_fresh(names, is_for_restore=is_for_restore)
@@ -234,10 +235,10 @@ class DataDir:
         """
         assert self.is_fresh
         # Keep the previous ID until `begin_creation` has removed the segments that carry it.
-        store_id = self.store_id if self._found is None else self._found.store_id
+        store_id = self.store_id if self._format_file is None else self._format_file.store_id
         with fatal_on_os_error("create a store in", self.path):
             mark_incomplete(self._files, self.path, store_id)
-            self._found = Format(INCOMPLETE, store_id, LEVEL_V2)
+            self._format_file = Format(INCOMPLETE, store_id, LEVEL_V2)
             self._plan_format(version)
             download = own.exactly(own.CHECKPOINT_NAME)
             remove_files(self._files, self.versions.path, own.VERSION_FILE, download)
@@ -273,8 +274,8 @@ class DataDir:
             else:
                 make_dirs(files, self.wal_path)
             self._lock_log()
-            check_fresh(files, layout, self._found)
-            if self._found is not None:
+            check_fresh(files, layout, self._format_file)
+            if self._format_file is not None:
                 self._clear_interrupted()
             state = INCOMPLETE if self.is_incomplete else CREATING
             write_format(files, join(self.path, FORMAT_NAME), self._store._replace(state=state))
@@ -301,8 +302,9 @@ class DataDir:
         with self._upgrade_lock:
             store = self._store
             if store.version < V3_ENGINE <= version:
-                users = self._moving_files
-                self._store = move.move(self._files, users, self.layout, store, version)
+                self._store = move.move(
+                    self._files, self._moving_files, self.layout, store, version
+                )
             elif store.version < version:
                 with fatal_on_os_error("write", join(self.path, FORMAT_NAME)):
                     self._mark_ready(store._replace(version=version))
@@ -318,10 +320,12 @@ class DataDir:
         files = self._files
         layout = self.layout
         format_file, store, self.patches = read_descriptions(files, self.path, names)
-        self._found = format_file
+        self._format_file = format_file
         if store is not None and format_file != store._replace(state=MOVING):
             return store
-        if format_file is not None and format_file.state == MOVING:
+        if format_file is None:
+            return None
+        if format_file.state == MOVING:
             if is_read_only:
                 raise ConfigError(
                     f"the upgrade of {self.path} to format {V3_ENGINE} was interrupted: start and"
@@ -329,19 +333,15 @@ class DataDir:
                 )
             if layout.wal_dir:  # a wrong flag must not leave the default log behind
                 check_log(files, layout, format_file)
-            self._found = move.resume(files, layout, format_file)
-            return self._found
-        is_legacy = (
-            format_file is not None
-            and format_file.state == READY
-            and format_file.version < V3_ENGINE
-        )
+            self._format_file = move.resume(files, layout, format_file)
+            return self._format_file
+        is_legacy = format_file.state == READY and format_file.version < V3_ENGINE
         return format_file if is_legacy else None
 
     def _open_store(self, store: Format, *, is_read_only: bool) -> None:
         files = self._files
         layout = self.layout
-        is_new_here = store != self._found  # `member/` was copied or swapped in
+        is_new_here = store != self._format_file  # `member/` was copied or swapped in
         if is_new_here or store.version < V3_ENGINE:
             reject_other_layout(files, layout, store)
         check_log(files, layout, store)
@@ -364,7 +364,7 @@ class DataDir:
             record_volume(files, self.path)
 
     def _open_fresh(self, names: list[str], *, is_for_restore: bool) -> None:
-        format_file = self._found
+        format_file = self._format_file
         is_marked = format_file is not None and format_file.state == INCOMPLETE
         self.is_incomplete = is_marked or INCOMPLETE_NAME in names
         if self.is_incomplete and not is_for_restore:
@@ -391,10 +391,12 @@ class DataDir:
         """Remove the files of an interrupted creation, restore or backup. Raises: OSError."""
         files = self._files
         layout = self.layout
-        for path in dict.fromkeys((layout.legacy_directories.wal_path, join(self.path, LOG_NAME))):
+        wal_paths = (layout.legacy_directories.wal_path, join(self.path, LOG_NAME))
+        for path in dict.fromkeys(wal_paths):  # the two may be the same
             remove_files(files, path, own.SEGMENT, own.UNFINISHED_SEGMENT)
         if self.is_incomplete:
-            for _, path in (layout.legacy_directories, layout.member_directories):
+            for directories in (layout.legacy_directories, layout.member_directories):
+                path = directories.snapshots_path
                 remove_files(files, path, own.SNAPSHOT, own.UNFINISHED_SNAPSHOT)
 
     def _lock_log(self) -> None:

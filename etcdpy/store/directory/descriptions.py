@@ -14,7 +14,7 @@ from etcdpy.store.repair.patches import Patch
 
 
 class Descriptions(NamedTuple):
-    """The content of the two files, as it is after `patches`; None for a missing file."""
+    """The content of the two files once `patches` are applied. A missing file is None."""
 
     outer: Format | None  # the format file
     inner: Format | None  # the store file

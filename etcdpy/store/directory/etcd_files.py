@@ -57,8 +57,10 @@ def _find(files: Files, folder: str, pattern: re.Pattern[str]) -> str:
         return ""
     except OSError as error:
         raise disk_error("read", folder, error) from error
-    matching = (name for name in names if pattern.fullmatch(name))
-    return next((name for name in matching if _is_file(files, join(folder, name))), "")
+    for name in names:
+        if pattern.fullmatch(name) and _is_file(files, join(folder, name)):
+            return name
+    return ""
 
 
 def _is_file(files: Files, path: str) -> bool:

@@ -81,7 +81,8 @@ def read_format(files: Files, path: str) -> Format:
                 f"{path}: unknown format version {go_value(version)}: "
                 f"this program reads versions {LEVEL_V2} to {LATEST}"
             )
-        if not has_crc and content.keys() - _KEYS:  # the name of the checksum is damaged
+        # Without a checksum, an unknown key means that the key "crc" itself is damaged.
+        if not has_crc and content.keys() - _KEYS:
             raise damage
         store = Format(content["state"], bytes.fromhex(content["id"]), version)
         if version >= V3_ENGINE and store.state in (CREATING, INCOMPLETE, MOVING, READY):

@@ -8,7 +8,7 @@
     DATA/member/etcdpy.store    like the format file; present only if `member/` is complete
     DATA/member/withdrawn       present if the member must stay out of its cluster
     DATA/member/diverged        present if the majority has contradicted the member's state
-    DATA/member/cluster-exists  the member has waited, empty, for a cluster that it knew of
+    DATA/member/cluster-exists  present if the member learned of a cluster while it had no store
     DATA/member/scrub.json      how far the scrubber has come
     DATA/member/log/            write-ahead log segments, unless --wal-dir is set
     DATA/member/snapshots/      snapshot files
@@ -80,8 +80,8 @@ class Layout(NamedTuple):
     def find_immovable(self, files: Files, destination: str) -> tuple[str, ...]:
         """Return which of `wal` and `snapshots` must be used in place instead of in `destination`.
 
-        These are the --wal-dir itself, and a symbolic link or another mount, by which the operator
-        has chosen a disk.
+        A directory stays if it is the --wal-dir, a symbolic link or another mount, because the
+        operator has then chosen its disk.
 
         Raises: OSError.
         """

@@ -37,7 +37,7 @@ _T = TypeVar("_T")
 class Volume(NamedTuple):
     """One file system of a store, at one moment."""
 
-    directory: str  # which has the reserve
+    directory: str  # the directory that holds the reserve file
     capacity_bytes: int
     free_bytes: int
     reserve_bytes: int
@@ -54,7 +54,8 @@ class Reserves:
     def __init__(self) -> None:
         #: Called in any thread with what is left of a volume, after a write has used its reserve.
         self.on_drawn: Callable[[Volume], object] = lambda _: None
-        self._directories: Sequence[str] = ()  # the first on each file system has its reserve
+        # The first of these directories on each file system holds that file system's reserve.
+        self._directories: Sequence[str] = ()
         self._lock = Lock()  # held while a file's size changes
 
     def locate(self, layout: Layout) -> None:
@@ -71,8 +72,9 @@ class Reserves:
             with suppress(FileNotFoundError, NotADirectoryError):
                 if os.stat(directory).st_dev == device:
                     status = os.statvfs(directory)
-                    sizes = status.f_blocks * status.f_frsize, status.f_bavail * status.f_frsize
-                    return Volume(directory, *sizes, _size_of(directory))
+                    capacity_bytes = status.f_blocks * status.f_frsize
+                    free_bytes = status.f_bavail * status.f_frsize
+                    return Volume(directory, capacity_bytes, free_bytes, _size_of(directory))
         return None
 
     def resize(self, directory: str, size_bytes: int) -> None:
@@ -120,8 +122,9 @@ class Reserves:
         yield
         if volume and volume.reserve_bytes and volume.free_bytes < max(size_bytes, _STEP_BYTES):
             with suppress(OSError):
-                freed_bytes = size_bytes - (os.stat(place).st_size if os.path.exists(place) else 0)
-                self.resize(volume.directory, _size_of(volume.directory) + max(0, freed_bytes))
+                left_bytes = os.stat(place).st_size if os.path.exists(place) else 0
+                freed_bytes = max(0, size_bytes - left_bytes)
+                self.resize(volume.directory, _size_of(volume.directory) + freed_bytes)
 
     def retry(
         self, error: OSError, place: str | int, size_bytes: int, work: Callable[[], _T]
@@ -147,7 +150,7 @@ class Reserves:
             if volume is None or not volume.reserve_bytes:
                 return False
             left_bytes = max(0, volume.reserve_bytes - size_bytes - SLACK_BYTES)
-            if size_bytes > RESTART_BYTES > left_bytes:
+            if size_bytes > RESTART_BYTES and left_bytes < RESTART_BYTES:
                 return False
             os.truncate(join(volume.directory, RESERVE_NAME), left_bytes)
             self.on_drawn(volume._replace(free_bytes=0, reserve_bytes=left_bytes))

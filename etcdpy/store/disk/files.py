@@ -156,10 +156,12 @@ class OsFiles:
 
     def read_uncached(self, handle: int, offset: int, length: int) -> bytes:
         try:
-            if length and (data := _read_direct(handle, offset, length)) is not None:
-                return data
+            if length:
+                data = _read_direct(handle, offset, length)
+                if data is not None:
+                    return data
         except OSError as error:
-            if error.errno != errno.EINVAL:  # which means that the file system lacks direct I/O
+            if error.errno != errno.EINVAL:  # EINVAL means that the file system lacks direct I/O
                 raise
         return self.read(handle, offset, length)
 
@@ -249,7 +251,8 @@ def _read_direct(handle: int, offset: int, length: int) -> bytes | None:
     if not (hasattr(os, "O_DIRECT") and hasattr(os, "preadv")):
         return None
     skipped = offset % _BLOCK_BYTES
-    size = -(-(skipped + length) // _BLOCK_BYTES) * _BLOCK_BYTES
+    block_count = (skipped + length + _BLOCK_BYTES - 1) // _BLOCK_BYTES
+    size = block_count * _BLOCK_BYTES
     flags = fcntl.fcntl(handle, fcntl.F_GETFL)
     fcntl.fcntl(handle, fcntl.F_SETFL, flags | os.O_DIRECT)
     try:
@@ -281,7 +284,7 @@ def is_out_of_space(error: OSError) -> bool:
 
 
 def find_scarce_inodes(path: str) -> int | None:
-    """Return how many inodes are free on the file system of `path`, if it has room but few."""
+    """Return the number of free inodes at `path` if they are scarcer than space, or else None."""
     try:
         status = os.statvfs(path)
     except OSError:

@@ -25,7 +25,8 @@ def read_without_waiting(handle: int, buffer: bytearray, offset: int) -> int:
         raise NotImplementedError
     if hasattr(os, "RWF_NOWAIT"):
         return os.preadv(handle, [buffer], offset, os.RWF_NOWAIT)
-    if (preadv2 := _find_preadv2()) is None or not buffer:
+    preadv2 = _find_preadv2()
+    if preadv2 is None or not buffer:
         raise NotImplementedError
     vector = _IOVEC.pack(ctypes.addressof(ctypes.c_char.from_buffer(buffer)), len(buffer))
     count = preadv2(handle, vector, 1, ctypes.c_int64(offset), _RWF_NOWAIT)

@@ -73,7 +73,7 @@ class VersionDirectory:
         # A member's `server.engine.repair` provides these two for the threads that read records.
         self.recover: Recover | None = None
         self.unreadable: dict[Record, Unreadable] = {}
-        self.is_transfer_blocked = False  # a snapshot could not be sent because of one of them
+        self.is_transfer_blocked = False  # an unreadable record kept a snapshot from being sent
         self._holds: WeakValueDictionary[int, Hold] = WeakValueDictionary()
         self._numbers: set[int] = set()  # of all files, once `list_numbers` has run
         self._last_number = 0
@@ -109,7 +109,9 @@ class VersionDirectory:
         with self._lock:
             self._last_number += 1
             file = VersionFile(self._last_number)
-            file.hold = self._holds[file.number] = Hold(file.number)
+            hold = Hold(file.number)
+            file.hold = hold
+            self._holds[file.number] = hold
             self._numbers.add(file.number)
         return file
 

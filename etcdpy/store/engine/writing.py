@@ -20,7 +20,8 @@ class FileWriter:
         """Append a batch that is not empty. Raises: OSError, FatalError."""
         if not self.files or self.files[-1].is_full:
             self.files.append(self._directory.new_file())
-        self.files[-1].add_written(self._directory.append(self.files[-1], batch))
+        file = self.files[-1]
+        file.add_written(self._directory.append(file, batch))
 
     def finish(self) -> list[VersionFile]:
         """Make the files durable and return them. Raises: FatalError."""

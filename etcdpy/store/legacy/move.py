@@ -22,10 +22,12 @@ from etcdpy.store.legacy.moving_files import MovingFiles, is_store_file
 _ACTION = "move the log and the snapshots into"
 
 
-def move(files: Files, users: MovingFiles, layout: Layout, found: Format, version: int) -> Format:
-    """Move the store `found` to the layout of format `version`, and return its new description.
+def move(
+    files: Files, moving_files: MovingFiles, layout: Layout, store: Format, version: int
+) -> Format:
+    """Move `store` to the layout of format `version`, and return its new description.
 
-    `users` is what other threads access the store through. This call blocks.
+    Other threads access the store through `moving_files` meanwhile. This call blocks.
 
     Raises: FatalError on a disk error.
     """
@@ -33,18 +35,18 @@ def move(files: Files, users: MovingFiles, layout: Layout, found: Format, versio
     with fatal_on_os_error(_ACTION, member_path):
         make_dirs(files, member_path)
         outside = layout.find_immovable(files, member_path)
-        moved = Format(READY, found.store_id, version, outside, found.legacy_version)
+        moved = Format(READY, store.store_id, version, outside, store.legacy_version)
         write_format(files, join(layout.path, FORMAT_NAME), moved._replace(state=MOVING))
         targets = _targets(layout, moved)
-        with users.moving(targets):
+        with moving_files.moving(targets):
             _rename_files(files, targets)
         _finish(files, layout, moved, targets)
     return moved
 
 
-def resume(files: Files, layout: Layout, found: Format) -> Format:
+def resume(files: Files, layout: Layout, store: Format) -> Format:
     """Finish an interrupted move, and return the store's description. Raises: FatalError."""
-    moved = found._replace(state=READY)
+    moved = store._replace(state=READY)
     targets = _targets(layout, moved)
     with fatal_on_os_error(_ACTION, join(layout.path, MEMBER_NAME)):
         _rename_files(files, targets)

@@ -60,7 +60,7 @@ class MovingFiles:
         return self._files.open(moved)
 
     def write(self, handle: int, offset: int, data: bytes) -> None:
-        """Write to an open file. Each batch does, and `__getattr__` costs a failed lookup."""
+        """Write to an open file. Defined here because `__getattr__` would slow down every batch."""
         self._files.write(handle, offset, data)
 
     def create(self, path: str) -> int:
@@ -106,4 +106,5 @@ class MovingFiles:
 
 def is_store_file(path: str) -> bool:
     """Return whether `path`, in `wal` or `snapshots`, is one of the files that move."""
-    return bool(_PATTERNS[basename(dirname(path))].fullmatch(basename(path)))
+    pattern = _PATTERNS[basename(dirname(path))]
+    return bool(pattern.fullmatch(basename(path)))

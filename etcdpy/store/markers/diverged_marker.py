@@ -19,7 +19,7 @@ def mark_diverged(data_dir: DataDir) -> None:
 
 def is_marked_diverged(data_dir: DataDir) -> bool:
     """Return whether the store has the marker, even a damaged one."""
-    return bool(find_marker(data_dir, DIVERGED_NAME, lambda _: True, True))
+    return bool(find_marker(data_dir, DIVERGED_NAME, parse=lambda _: True, damaged=True))
 
 
 def unmark_diverged(data_dir: DataDir) -> None:

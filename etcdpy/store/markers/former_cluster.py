@@ -1,7 +1,7 @@
 """The file that keeps an empty member from founding a cluster after it has learned of another.
 
 That cluster's members may all be silent at the next start. The file counts only while the
-directory has no store, never prevents a restore, and ends when the directory is emptied.
+directory has no store, and never prevents a restore. Emptying the directory removes it.
 
 The caller must hold the data directory's lock.
 All functions block, and raise FatalError on a disk error.

@@ -39,7 +39,7 @@ def find_marker(data_dir: DataDir, name: str, parse: Callable[[Any], _T], damage
         fields = json.loads(read_whole(files, path))
         return parse(fields) if fields["store_id"] == data_dir.store_id.hex() else None
     except (ValueError, TypeError, LookupError, OverflowError):
-        return damaged  # a marker is written atomically, so there was one
+        return damaged  # markers are written atomically, so this one was once complete
 
 
 def remove_marker(data_dir: DataDir, name: str) -> None:

@@ -83,8 +83,11 @@ def read_records(files: Files, data_path: str, store_id: bytes) -> FoundRecords:
     data = read_whole(files, path)
     with fatal_on_os_error("persist", path):  # its writer may have been killed before this
         files.fsync_dir(parent(path))
-    for line in (data.partition(b"\n")[0] + b"\n", data[len(data) // 2 :]):
-        text = line.partition(b" ")[2][:-1]
+    first_copy = data.partition(b"\n")[0] + b"\n"
+    second_copy = data[len(data) // 2 :]
+    for line in (first_copy, second_copy):
+        _, _, after_checksum = line.partition(b" ")
+        text = after_checksum[:-1]  # without the line feed
         if line != _with_checksum(text):
             continue
         content = json.loads(text)
@@ -93,7 +96,7 @@ def read_records(files: Files, data_path: str, store_id: bytes) -> FoundRecords:
         stores = {int(key, 16): bytes.fromhex(store) for key, store in content["stores"].items()}
         address = Address(*map(tuple, content.get("address", ())))
         records = Records(AdmissionState(content["standing"]), stores, address)
-        return FoundRecords(records, data != 2 * line)
+        return FoundRecords(records, is_damaged=data != 2 * line)
     return FoundRecords(None, is_damaged=True)
 
 

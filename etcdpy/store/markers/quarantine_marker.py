@@ -25,8 +25,8 @@ def find_quarantine(data_dir: DataDir) -> Quarantine | None:
     return find_marker(data_dir, QUARANTINE_NAME, _parse, damaged)
 
 
-def _parse(found: Any) -> Quarantine:
-    return Quarantine(found["is_rolled_back"] is True, str(found["evidence"]))
+def _parse(fields: Any) -> Quarantine:
+    return Quarantine(fields["is_rolled_back"] is True, str(fields["evidence"]))
 
 
 def has_conflict(files: Files, data_path: str) -> bool:

@@ -30,10 +30,10 @@ def find_rebuild(data_dir: DataDir) -> Rebuild | None:
     return find_marker(data_dir, REBUILD_NAME, _parse, Rebuild())
 
 
-def _parse(found: Any) -> Rebuild:
-    donors = tuple(map(int, found["donors"]))
-    urls = tuple(map(str, found["peer_urls"]))
-    return Rebuild(int(found["index_min"]), donors, urls)
+def _parse(fields: Any) -> Rebuild:
+    donors = tuple(map(int, fields["donors"]))
+    urls = tuple(map(str, fields["peer_urls"]))
+    return Rebuild(int(fields["index_min"]), donors, urls)
 
 
 def remove_rebuild(data_dir: DataDir) -> None:

@@ -1,6 +1,6 @@
 """The files through which `etcdpy recover` talks to the member that runs on a data directory.
 
-Without a quorum no client can log in, so the permission to write the directory is the authority.
+Without a quorum no client can log in, so permission to write the directory authorizes a recovery.
 The member has the lock and the TLS settings, and does the work.
 
     DATA/recover.TOKEN.survey     the command asks what a recovery would do
@@ -87,20 +87,23 @@ def withdraw(files: Files, request: RecoverRequest) -> None:
 
 def find_requests(files: Files, path: str) -> list[RecoverRequest]:
     """Return the requests in a data directory."""
-    matches = filter(None, map(RECOVER_FILE.fullmatch, files.list_names(path)))
-    return [
-        RecoverRequest(path, match[1], Step(match[2]))
-        for match in matches
-        if match[2] in tuple(Step)
-    ]
+    requests: list[RecoverRequest] = []
+    for name in files.list_names(path):
+        if match := RECOVER_FILE.fullmatch(name):
+            token, suffix = match.groups()
+            if suffix in tuple(Step):
+                requests.append(RecoverRequest(path, token, Step(suffix)))
+    return requests
 
 
 def respond(files: Files, request: RecoverRequest, reply: Reply) -> None:
-    """Write the reply to a request, and remove those that killed commands have left behind."""
+    """Write the reply to a request, and remove the replies that killed commands never read."""
     try:
         for name in files.list_names(request.path):
-            if (match := RECOVER_FILE.fullmatch(name)) and match[2] not in tuple(Step):
-                _remove(files, join(request.path, name))
+            if match := RECOVER_FILE.fullmatch(name):
+                _, suffix = match.groups()
+                if suffix not in tuple(Step):  # a reply, or its temporary file
+                    _remove(files, join(request.path, name))
         write_whole(files, request.path_of(_REPLY), json.dumps(reply).encode())
     finally:
         withdraw(files, request)

@@ -1,4 +1,4 @@
-"""What a start makes of the files that it finds, after a crash or with damage.
+"""Recovers a store at startup, and repairs what a crash or damage has done to its files.
 
 `recovery` chooses the snapshot and the log after it. `log_repair` plans the `patches` that lose no
 data. `intact_log`, `kept_log` and `readable_log` find what a damaged log still holds, and

@@ -78,7 +78,8 @@ def find_intact_log(
             segments.insert(0, Segment(path, header, start))
             continue
         with suppress(*DECODE_ERRORS):
-            if rest := _resume(data, Segment(path, header, start), following, terms):
+            rest = _resume(data, Segment(path, header, start), following, terms)
+            if rest is not None:
                 return IntactLog([rest, *segments], is_partial=True, patches=patches)
         break
     return IntactLog(segments, is_partial=False, patches=patches)
@@ -96,13 +97,12 @@ def decode_or_correct_header(
     head = data[:_HEADER_SEARCH_BYTES]
     for offset, byte in enumerate(head):
         for bit in range(8):
-            flipped = bytes([byte ^ 1 << bit])
+            flipped = bytes([byte ^ (1 << bit)])
             with suppress(DamagedStoreError):
                 decoded = decode_segment_header(head[:offset] + flipped + head[offset + 1 :], path)
                 detail = f"corrected a flipped bit in its header at offset {offset}"
-                patches.append(
-                    Patch(Repaired(RepairKind.WAL, path, detail), offset, flipped, False)
-                )
+                finding = Repaired(RepairKind.WAL, path, detail)
+                patches.append(Patch(finding, offset, flipped, is_end=False))
                 return decoded
     return None
 
@@ -129,9 +129,9 @@ def _resume(
     first: tuple[int, int] | None = None  # the frame's offset, and the index before its entries
     hard_state: HardStateTuple | None = None
     for frame in frames(data, rest.header.salt, rest.header_end):
-        frame_state, before = _summarize(data, frame)
-        if first is None and before is not None:
-            first = (frame.offset, before)
+        frame_state, index_before = _summarize(data, frame)
+        if first is None and index_before is not None:
+            first = (frame.offset, index_before)
         if frame_state is not None:
             hard_state = frame_state if first is None else _NO_HARD_STATE
     if hard_state is None and following is not None:
@@ -149,6 +149,9 @@ def _summarize(data: bytes, frame: Frame) -> tuple[HardStateTuple | None, int | 
     """Return a frame's hard state, and the index after which it replaces the log."""
     if frame.kind == BATCH:
         hard_state, entries = decode_batch(data, frame)
-        return hard_state, entries[0][1] - 1 if entries else None
+        if not entries:
+            return hard_state, None
+        _, first_index, _, _ = entries[0]
+        return hard_state, first_index - 1
     hard_state, index, _ = decode_install(data, frame)
     return hard_state, index

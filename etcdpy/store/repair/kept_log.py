@@ -30,7 +30,9 @@ class KeptLog:
         files = data_dir.files
         self._data_dir = data_dir
         self._scan = scan(files, data_dir.wal_path, data_dir.store_id)
-        self._log = log = replay(files, self._scan.segments, -1, 0)  # this floor precedes all
+        # This floor precedes every segment, so that all of them are read.
+        log = replay(files, self._scan.segments, floor=-1, memory_bytes=0)
+        self._log = log
         self.snapshots = Snapshots(files, data_dir.snapshots_path, data_dir.store_id)
         self.metadata = self._scan.segments[-1].header.metadata
         for snapshot in self.snapshots.listing().snapshots:
@@ -53,9 +55,14 @@ class KeptLog:
         Return the evidence of a conflict, or "". Raft compares the entries after the snapshot.
         """
         for start in starts:
-            if start.fingerprint != terms.UNKNOWN and self._starts.get(start.term, start) != start:
+            if start.fingerprint == terms.UNKNOWN:
+                continue
+            own_start = self._starts.get(start.term)
+            if own_start is not None and own_start != start:
                 return f"term {start.term} starts with different entries in the two logs"
-        index = min(max(self._log.end.hard_state[2], self._log.spans.compacted_index), meta.index)
+        _, _, commit = self._log.end.hard_state
+        committed_index = max(commit, self._log.spans.compacted_index)
+        index = min(committed_index, meta.index)
         own = self._log.spans.term(index)
         other = meta.term if index == meta.index else terms.find_term_at(starts, index)
         if own == UNKNOWN_TERM or other in (None, own):

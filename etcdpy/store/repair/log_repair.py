@@ -62,7 +62,7 @@ def choose_and_repair(
     else:
         choice = choose(snapshots, candidates, scanned.segments, memory_bytes, accept)
         return ChosenLog(scanned, choice, [])
-    paths = list_segments(files, directory)[0]
+    paths, _, _ = list_segments(files, directory)
     own_terms = {
         snapshot.index: snapshot.term for snapshot in candidates if not snapshot.is_received
     }
@@ -104,9 +104,8 @@ def _keep_needed(
     log = replay(files, segments, -1, 0)  # this floor precedes every segment
     index, term, _ = choice.meta
     # The previous snapshot remains a fallback if the intact part reaches back to it.
-    previous = max(
-        (snapshot_index for snapshot_index in terms if snapshot_index < index), default=None
-    )
+    older_indexes = [snapshot_index for snapshot_index in terms if snapshot_index < index]
+    previous = max(older_indexes, default=None)
     if previous is not None and log.joins(previous, terms[previous]):
         index = previous
         term = terms[previous]
@@ -119,13 +118,14 @@ def _copy_log(files: Files, last: Segment, log: Replay, index: int, term: int) -
     """Durably write the log after entry `index` as the segment after `last`; return its path."""
     directory = parent(last.path)
     hard_state = log.end.hard_state
+    current_term, vote, commit = hard_state
     header = last.header._replace(
         sequence=last.header.sequence + 1,
         salt=files.random_bytes(SALT_BYTES),
         previous=SegmentLink(0, 0, 0),
         last_index=index,
         last_term=term,
-        hard_state=(hard_state[0], hard_state[1], min(hard_state[2], index)),
+        hard_state=(current_term, vote, min(commit, index)),
     )
 
     def bodies() -> Iterator[bytes]:

@@ -28,7 +28,7 @@ _CRC_BYTES: Final = 4
 
 
 class Position(NamedTuple):
-    """A position in a log. That of the more recent log compares greater."""
+    """A position in a log. A more recent position compares greater."""
 
     term: int
     log_index: int
@@ -48,9 +48,14 @@ class ReadableLog:
         self.starts: dict[int, TermStart] = {}
         for path in sorted(segments, key=basename):
             self._read_segment(read_whole(files, path), path)
-        for path in snapshots if self.end is not None else ():
+        self._read_snapshot_names(snapshots)
+
+    def _read_snapshot_names(self, paths: list[str]) -> None:
+        if self.end is None:  # no segment is readable
+            return
+        for path in paths:
             if match := names.SNAPSHOT.match(basename(path)):
-                self._reach(int(match[1], 16), int(match[2], 16))
+                self._reach(term=int(match[1], 16), index=int(match[2], 16))
 
     def _read_segment(self, data: bytes, path: str) -> None:
         at: int | None
@@ -73,7 +78,8 @@ class ReadableLog:
             _, index, term = record.decode_install(data, frame)
             self._reach(term, index)
             return
-        for entry in make_entries(record.decode_batch(data, frame)[1]):
+        _, entries = record.decode_batch(data, frame)
+        for entry in make_entries(entries):
             if entry.term not in self.starts:
                 self.starts[entry.term] = start_of(entry)
             # A founder writes the first changes from its flags, whether or not a cluster has them.
@@ -84,7 +90,8 @@ class ReadableLog:
     def _reach(self, term: int, index: int) -> bool:
         """Note a position, and return whether it is the most recent one so far."""
         position = Position(term, index)
-        self.end = max(self.end or position, position)
+        if self.end is None or position > self.end:
+            self.end = position
         return self.end == position
 
 

@@ -35,7 +35,7 @@ class RecoveryPoint(NamedTuple):
 
     meta: SnapshotMeta
     level: int  # the cluster's feature level at the snapshot
-    found: SnapshotInfo | None  # None for the empty snapshot
+    snapshot: SnapshotInfo | None  # None for the empty snapshot
     log: Replay
     skipped: Skipped
 
@@ -90,10 +90,10 @@ def extend_back(files: Files, log: Replay, segments: list[Segment]) -> None:
     """
     if log.floor == 0:
         return
-    start = max(
-        (at for at, segment in enumerate(segments) if segment.header.last_index <= log.floor),
-        default=0,
-    )
+    start = 0  # the segment with which `log` was replayed
+    for position, segment in enumerate(segments):
+        if segment.header.last_index <= log.floor:
+            start = position
     first = start
     size_bytes = 0
     with suppress(FatalError):
@@ -137,32 +137,32 @@ def _find_rejection(
     return None
 
 
-def _check(snapshots: Snapshots, found: SnapshotInfo) -> tuple[SnapshotMeta, int]:
+def _check(snapshots: Snapshots, snapshot: SnapshotInfo) -> tuple[SnapshotMeta, int]:
     """Verify a whole snapshot file, and return its metadata and feature level.
 
     Raises: CorruptSnapshotError, FatalError.
     """
-    with SnapshotReader(snapshots.files, found.path, snapshots.store_id) as reader:
-        if reader.meta[:2] != (found.index, found.term):
+    with SnapshotReader(snapshots.files, snapshot.path, snapshots.store_id) as reader:
+        if (reader.meta.index, reader.meta.term) != (snapshot.index, snapshot.term):
             raise CorruptSnapshotError("its name does not match its index and term")
         reader.verify()
         return reader.meta, reader.level
 
 
-def _problem(found: SnapshotInfo, log: Replay, segments: list[Segment]) -> str:
+def _problem(snapshot: SnapshotInfo, log: Replay, segments: list[Segment]) -> str:
     """Return why an intact snapshot that does not match the log can safely be skipped.
 
     Raises: DamagedStoreError if it cannot, because a member's own snapshots always match its log.
     """
-    if found.is_received:
+    if snapshot.is_received:
         return "it had not been installed yet when the process exited"
-    if found.index < log.spans.compacted_index:
+    if snapshot.index < log.spans.compacted_index:
         return f"the log begins later, after entry {log.spans.compacted_index}"
-    if found.index > log.end.index:
+    if snapshot.index > log.end.index:
         raise DamagedStoreError(
             f"{segments[-1].path}: the log ends at entry {log.end.index}, before snapshot "
-            f"{found.path}: segments are missing"
+            f"{snapshot.path}: segments are missing"
         )
     raise DamagedStoreError(
-        f"snapshot {found.path}: the log has an entry of another term at its index"
+        f"snapshot {snapshot.path}: the log has an entry of another term at its index"
     )

@@ -5,9 +5,9 @@ can read them. Those on another volume go to `set-aside/N` in their own director
 are moved one by one, because any of the directories may be a mount point or a link. Three names in
 `set-aside` record a state:
 
-    unfinished    a move was interrupted; it ends with that move
-    keep          only an operator may delete the stores; it ends with the last of them
-    N.deleted     store N is being deleted, and needs no more proof; it ends with that deletion
+    unfinished    a move has begun; removed when that move finishes
+    keep          only an operator may delete the stores; ignored once they are all gone
+    N.deleted     store N is being deleted, and is not checked again; removed after the store
 
 The caller must hold the data directory's lock. All functions block, and raise FatalError.
 """
@@ -87,7 +87,7 @@ def set_aside(files: Files, layout: Layout) -> str:
         if _KEEP_NAME in root_names and not list_stores(files, layout):
             files.unlink(join(root, _KEEP_NAME))
         used = [name.removesuffix(_DELETED_SUFFIX) for name in root_names]
-        last = max(map(int, filter(_is_number, used)), default=0)
+        last = max((int(name) for name in used if _is_number(name)), default=0)
         number = str(last if _MARKER_NAME in root_names else last + 1)
         target = join(root, number)
         make_dirs(files, target)
@@ -95,11 +95,11 @@ def set_aside(files: Files, layout: Layout) -> str:
         for source, name, pattern in _parts(layout):
             usual = join(target, name)
             beside = join(source, SET_ASIDE_NAME, number)
-            if moved := [
-                file_name for file_name in _list(files, source) if pattern.fullmatch(file_name)
-            ]:
+            source_names = _list(files, source)
+            moved = [file_name for file_name in source_names if pattern.fullmatch(file_name)]
+            if moved:
                 # A log that was copied to --wal-dir has left files with the same names behind.
-                is_taken = not {*moved}.isdisjoint(_list(files, usual))
+                is_taken = not set(moved).isdisjoint(_list(files, usual))
                 is_usual = not is_taken and files.can_move(join(source, "."), target)
                 directory = usual if is_usual else beside
                 make_dirs(files, directory)
@@ -124,7 +124,8 @@ def keep_set_aside(files: Files, layout: Layout) -> None:
     Call it when the member's cluster may lack writes that they have.
     """
     with fatal_on_os_error("write", root_of(layout)):
-        if (root_names := _list(files, root_of(layout))) and _KEEP_NAME not in root_names:
+        root_names = _list(files, root_of(layout))
+        if root_names and _KEEP_NAME not in root_names:
             write_whole(files, join(root_of(layout), _KEEP_NAME), b"")
 
 
@@ -143,10 +144,12 @@ def list_stores(files: Files, layout: Layout) -> list[str]:
         name.removesuffix(_DELETED_SUFFIX) for name in listed if name.endswith(_DELETED_SUFFIX)
     }
     ignored = {_MARKER_NAME, _KEEP_NAME, *deleted}
-    stems = {name: name.removesuffix(_DELETED_SUFFIX).removesuffix(".tmp") for name in listed}
-    return sorted(
-        name for name in listed if not (stems[name] in ignored or names.is_housekeeping(name))
-    )
+    stores: list[str] = []
+    for name in sorted(listed):
+        stem = name.removesuffix(_DELETED_SUFFIX).removesuffix(".tmp")
+        if stem not in ignored and not names.is_housekeeping(name):
+            stores.append(name)
+    return stores
 
 
 def read_store_ids(files: Files, layout: Layout) -> list[bytes]:
@@ -155,10 +158,11 @@ def read_store_ids(files: Files, layout: Layout) -> list[bytes]:
     with fatal_on_os_error("read", root):
         numbers = [name for name in _list(files, root) if name.isdigit()]
     store_ids = {number: _read_old_id(files, layout, number) for number in numbers}
-    if is_unfinished(files, layout):  # the format file is moved last, and may still name that one
+    if is_unfinished(files, layout):
+        # The format file is moved last, so the data directory may still have the newest store's ID.
         last = max(numbers, key=int, default="")
         store_ids[last] = read_store_id(files, layout) or store_ids.get(last, b"")
-    return [*store_ids.values()]
+    return list(store_ids.values())
 
 
 def read_store_id(files: Files, layout: Layout) -> bytes:
@@ -171,7 +175,10 @@ def _read_old_id(files: Files, layout: Layout, number: str) -> bytes:
 
 
 def _read_id(files: Files, path: str, directories: list[str]) -> bytes:
-    """Without an identity file, return the ID in the segments' headers, if they all have one."""
+    """Return the store ID from the store file or the format file at `path`.
+
+    If neither is readable, return the ID on which the segments in `directories` agree, or b"".
+    """
     with suppress(FatalError, OSError):
         outer, inner, _ = read_descriptions(files, path, _list(files, path))
         if store := inner or outer:
@@ -182,7 +189,8 @@ def _read_id(files: Files, path: str, directories: list[str]) -> bytes:
             with suppress(FatalError), opened(files, segment) as handle:
                 head = files.read(handle, 0, min(files.size(handle), _HEADER_BYTES_MAX))
                 if decoded := decode_or_correct_header(head, segment, []):
-                    owners.add(decoded[0].store_id)
+                    header, _ = decoded
+                    owners.add(header.store_id)
     return owners.pop() if len(owners) == 1 else b""
 
 
@@ -191,23 +199,29 @@ def directories_of(layout: Layout, number: str) -> list[str]:
     parts = _parts(layout)
     usual = [join(root_of(layout), number, name) for _, name, _ in parts]
     beside = [join(source, SET_ASIDE_NAME, number) for source, _, _ in parts]
-    return [*dict.fromkeys(usual + beside)]
+    return list(dict.fromkeys(usual + beside))
 
 
 def list_files(files: Files, directories: list[str], pattern: re.Pattern[str]) -> list[str]:
     """Return the paths of the matching files in those directories that exist. Raises: OSError."""
-    listed = ((path, name) for path in directories for name in _list(files, path))
-    return [join(path, name) for path, name in listed if pattern.fullmatch(name)]
+    paths: list[str] = []
+    for directory in directories:
+        for name in _list(files, directory):
+            if pattern.fullmatch(name):
+                paths.append(join(directory, name))
+    return paths
 
 
 def delete_set_aside(files: Files, layout: Layout) -> None:
     """Delete all stores that were set aside."""
     root = root_of(layout)
     with fatal_on_os_error("remove", root):
-        # What a crash leaves of a store could no longer be compared with the cluster's log.
+        # Mark the stores first, because a store that a crash leaves half deleted can no longer be
+        # compared with the cluster's log.
         for number in filter(_is_number, _list(files, root)):
             write_whole(files, join(root, number + _DELETED_SUFFIX), b"")
-        for source, _, _ in _parts(layout):  # `member/` comes last, as the record of the others
+        # `member/` comes last, because its markers also cover the files in the other directories.
+        for source, _, _ in _parts(layout):
             if SET_ASIDE_NAME in _list(files, source):
                 place = join(source, SET_ASIDE_NAME)
                 for number in filter(_is_number, _list(files, place)):  # before their markers

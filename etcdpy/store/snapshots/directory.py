@@ -102,10 +102,10 @@ class Snapshots(NamedTuple):
         with opened(self.files, self.path_of(meta), "open") as handle:
             return self.files.size(handle)
 
-    def find_level(self, found: SnapshotInfo) -> int | None:
+    def find_level(self, snapshot: SnapshotInfo) -> int | None:
         """Return a snapshot's feature level, or None if it is unreadable or has been removed."""
         try:
-            with SnapshotReader(self.files, found.path, self.store_id) as reader:
+            with SnapshotReader(self.files, snapshot.path, self.store_id) as reader:
                 return reader.level
         except CorruptSnapshotError:
             return None
@@ -136,9 +136,8 @@ class Snapshots(NamedTuple):
             elif match := SNAPSHOT.fullmatch(name):
                 term = int(match[1], 16)
                 index = int(match[2], 16)
-                listing.snapshots.append(
-                    SnapshotInfo(index, term, path, match[3] == RECEIVED_SUFFIX)
-                )
+                is_received = match[3] == RECEIVED_SUFFIX
+                listing.snapshots.append(SnapshotInfo(index, term, path, is_received))
             elif not SNAPSHOT_FILE.fullmatch(name):
                 listing.unknown_files.append(path)
         listing.snapshots.sort(reverse=True)
@@ -169,10 +168,10 @@ class Snapshots(NamedTuple):
             self.files.fsync_dir(self.directory)
         return findings
 
-    def set_aside(self, found: SnapshotInfo) -> None:
+    def set_aside(self, snapshot: SnapshotInfo) -> None:
         """Give a corrupt snapshot the suffix `.broken`. Raises: FatalError on a disk error."""
-        with fatal_on_os_error("rename", found.path):
-            self.files.rename(found.path, found.path + BROKEN_SUFFIX)
+        with fatal_on_os_error("rename", snapshot.path):
+            self.files.rename(snapshot.path, snapshot.path + BROKEN_SUFFIX)
 
     def retain(self, index: int, snapshots_max: int) -> list[str]:
         """Keep the newest `snapshots_max` snapshots up to `index`, and remove the older ones.
@@ -189,7 +188,7 @@ class Snapshots(NamedTuple):
             snapshot for snapshot in known if snapshot.is_received and snapshot.index < index
         ]
         own = [snapshot for snapshot in known if not snapshot.is_received]
-        removed = [snapshot.path for snapshot in (*own[snapshots_max:], *ignored)]
+        removed = [snapshot.path for snapshot in own[snapshots_max:] + ignored]
         for path in removed:
             # Another thread removes the snapshots that predate feature level 5.
             with fatal_on_os_error("remove", path), suppress(FileNotFoundError):

@@ -88,7 +88,9 @@ class SnapshotReader:
         """
         offset = self._body_at
         chain = ChecksumChain(self._crc)
-        totals = [0, 0, 0]
+        row_count = 0
+        block_count = 0
+        rows_bytes = 0
         while True:
             header = self._read(offset, HEADER_BYTES)
             kind, machine, count, length = read_header(header)
@@ -98,10 +100,12 @@ class SnapshotReader:
             end = offset + HEADER_BYTES + length
             if kind == FOOTER_KIND:
                 break
-            totals = [totals[0] + count, totals[1] + 1, totals[2] + length]
+            row_count += count
+            block_count += 1
+            rows_bytes += length
             offset = end
             yield PackedRows(machine, count, data)
-        if data != msgpack.packb((*self._footer, *totals)):
+        if data != msgpack.packb((*self._footer, row_count, block_count, rows_bytes)):
             raise CorruptSnapshotError(f"the totals in its footer at offset {offset} are wrong")
         if end != self.size_bytes:
             raise CorruptSnapshotError(f"unexpected data after its footer at offset {end}")
@@ -183,7 +187,8 @@ def _checked(position: tuple[Any, ...], offset: int) -> tuple[SnapshotMeta, int]
     """
     try:
         index, term, conf, level = position
-        check_ints(index, term, level, *(member_id for members in conf for member_id in members))
+        member_ids = [member_id for members in conf for member_id in members]
+        check_ints(index, term, level, *member_ids)
         return SnapshotMeta(index, term, ConfState(*conf)), level
     except DECODE_ERRORS as error:
         raise CorruptSnapshotError(f"its log position at offset {offset} is malformed") from error

@@ -56,7 +56,9 @@ class SnapshotWriter:
         self._store_id = store_id
         self._first_meta = first_meta
         self._unsynced_bytes = 0
-        self._totals = [0, 0, 0]  # rows, blocks, bytes in rows
+        self._row_count = 0
+        self._block_count = 0
+        self._rows_bytes = 0
         self.written_bytes = 0
         with fatal_on_os_error("create", self._temp_path):
             with suppress(FileNotFoundError):
@@ -86,9 +88,9 @@ class SnapshotWriter:
         check_rows(rows)
         machine = 0 if self._first_meta is not None else rows.machine
         self._put(self._chain.frame(ROWS_KIND, rows.row_count, rows.data, machine))
-        self._totals[0] += rows.row_count
-        self._totals[1] += 1
-        self._totals[2] += len(rows.data)
+        self._row_count += rows.row_count
+        self._block_count += 1
+        self._rows_bytes += len(rows.data)
 
     def finish(
         self,
@@ -131,18 +133,23 @@ class SnapshotWriter:
             self._files.unlink(self._temp_path)
 
     def _put_header(self) -> None:
-        version = FORMAT_VERSION if self._first_meta is None else FIRST_VERSION
-        body = msgpack.packb((self._store_id, *(self._first_meta or ())))
+        if self._first_meta is None:
+            version = FORMAT_VERSION
+            body = msgpack.packb((self._store_id,))
+        else:
+            version = FIRST_VERSION
+            body = msgpack.packb((self._store_id, *self._first_meta))
         crc = header_crc(version, body)
         self._chain = ChecksumChain(crc)
         self._put(FILE_HEADER.pack(SNAPSHOT_MAGIC, version, len(body), crc) + body)
 
     def _footer(self, meta: SnapshotMeta, level: int) -> bytes:
         """Return the body of the footer."""
+        totals = (self._row_count, self._block_count, self._rows_bytes)
         if self._first_meta is None:
-            return bytes(msgpack.packb((*meta, level, *self._totals)))
+            return bytes(msgpack.packb((*meta, level, *totals)))
         assert (meta, level) == (self._first_meta, LEVEL_V2)
-        return bytes(msgpack.packb(self._totals))
+        return bytes(msgpack.packb(totals))
 
     def _put(self, data: bytes) -> None:
         with fatal_on_os_error(f"write at offset {self.written_bytes} of", self._temp_path):

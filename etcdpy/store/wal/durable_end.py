@@ -66,7 +66,7 @@ class EndFile:
 
     def __init__(self, files: Files, directory: str, store_id: bytes) -> None:
         self.path = join(directory, END_NAME)
-        self.recorded = UNKNOWN_END  # by this object, durably
+        self.recorded = UNKNOWN_END  # the last position that this object has made durable
         self._files = files
         self._directory = directory
         self._store_id = store_id

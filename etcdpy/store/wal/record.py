@@ -132,7 +132,8 @@ def _segment_header(values: Any) -> SegmentHeader:
             raise TypeError("bytes expected")
     check_ints(sequence, index, term, *previous)
     state = as_hard_state(hard_state)
-    if state[2] > index:
+    _, _, commit = state
+    if commit > index:
         raise ValueError("commit past the log's end")
     return SegmentHeader(
         sequence, salt, store_id, metadata, SegmentLink(*previous), index, term, state
@@ -172,8 +173,10 @@ def find_next_frame_header(data: bytes, offset: int, salt: bytes) -> int | None:
     """
     at = data.find(salt, offset + 1)
     while at >= 0:
-        if at + _FRAME.size <= len(data) and _FRAME.unpack_from(data, at)[3] == at:
-            return at
+        if at + _FRAME.size <= len(data):
+            _, _, _, previous_end = _FRAME.unpack_from(data, at)
+            if previous_end == at:
+                return at
         at = data.find(salt, at + 1)
     return None
 
@@ -203,7 +206,9 @@ def decode_batch(data: bytes, frame: Frame) -> tuple[HardStateTuple | None, tupl
     for term, index, kind, value in entries:
         if not (type(term) is type(index) is type(kind) is int and type(value) is bytes):
             raise TypeError("an entry must be three integers and bytes")
-    return None if hard_state is None else as_hard_state(hard_state), entries
+    if hard_state is None:
+        return None, entries
+    return as_hard_state(hard_state), entries
 
 
 def decode_install(data: bytes, frame: Frame) -> tuple[HardStateTuple, int, int]:

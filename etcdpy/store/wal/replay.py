@@ -53,7 +53,8 @@ class LogEnd:
             if first > self.index + 1 or last - first + 1 != len(entries):
                 count = len(entries)
                 return f"{count} entries {first} to {last} leave a gap after entry {self.index}"
-            if first <= self.hard_state[2]:
+            commit = self.hard_state[2]
+            if first <= commit:
                 return f"entry {first} would replace a committed entry"
         return None if hard_state is None else self._find_vote_violation(hard_state, last)
 
@@ -72,8 +73,9 @@ class LogEnd:
     def advance(self, hard_state: HardStateTuple | None, entries: Sequence[EntryTuple]) -> None:
         """Advance past a batch that has been appended to the log."""
         if entries:
-            self.term = entries[-1][0]
-            self.index = entries[-1][1]
+            last_entry = entries[-1]
+            self.term = last_entry[0]
+            self.index = last_entry[1]
         if hard_state is not None:
             self.hard_state = (hard_state[0], hard_state[1], hard_state[2])
 
@@ -160,9 +162,11 @@ class Replay:
     def _drop(self) -> None:
         """Drop the oldest committed entries until the rest fit in the memory limit."""
         parts = self._parts
-        commit = self.end.hard_state[2]
+        _, _, commit = self.end.hard_state
         while self._memory_bytes > self._memory_bytes_max:
-            if parts[0].first + len(parts[0].entries) - 1 > commit:
+            oldest = parts[0]
+            last_index = oldest.first + len(oldest.entries) - 1
+            if last_index > commit:
                 break
             self._memory_bytes -= parts.popleft().size_bytes
 
@@ -199,10 +203,9 @@ def replay(
             raise FatalError(f"{segment.path}: its header does not continue the log at offset 0")
         data = read_whole(files, segment.path)
         for frame in frames(data, header.salt, segment.header_end):
+            location = FrameLocation(segment.path, header.salt, frame.offset, frame.end)
             try:
-                log.read(
-                    data, frame, FrameLocation(segment.path, header.salt, frame.offset, frame.end)
-                )
+                log.read(data, frame, location)
             except DECODE_ERRORS as error:
                 raise FatalError(
                     f"{segment.path}: the frame at offset {frame.offset} has a valid checksum, "

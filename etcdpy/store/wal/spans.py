@@ -58,29 +58,30 @@ class Spans:
         self._spans: list[Span] = []
 
     def note(self, entries: Sequence[EntryTuple], location: FrameLocation) -> None:
-        """Record a frame with `entries`, which replace any entries from their first index
-        onward.
-        """
-        first = entries[0]
-        last = entries[-1]
+        """Record a frame whose `entries` replace any others from their first index onward."""
+        first_term = entries[0][0]
+        first_index = entries[0][1]
+        last_term = entries[-1][0]
+        last_index = entries[-1][1]
         span = self._spans[-1] if self._spans else None
         if (
             span is not None
-            and first[1] == self._last_index + 1
-            and first[0] == last[0] == span.term
+            and first_index == self._last_index + 1
+            and first_term == last_term == span.term
             and location.end - span.offset <= self._span_bytes
             and location.path == span.path
         ):
             span.end = location.end
         else:
             self._begin(entries, location)
-        self._last_index = last[1]
+        self._last_index = last_index
         self._size_bytes += location.end - location.offset
 
     def _begin(self, entries: Sequence[EntryTuple], location: FrameLocation) -> None:
         """Start a new span for each term in `entries`."""
         spans = self._spans
-        while spans and spans[-1].index >= entries[0][1]:
+        first_index = entries[0][1]
+        while spans and spans[-1].index >= first_index:
             spans.pop()
         term = None
         for entry in entries:
@@ -137,9 +138,11 @@ def read_entries_in(files: Files, wanted_range: ReadRange) -> list[Entry]:
             except DECODE_ERRORS as error:
                 raise FatalError(f"{path}: no entries at {offset + frame.offset}") from error
             if entries and entries[-1][1] >= low:
-                start = low + len(collected) - entries[0][1]
-                wanted = entries[max(start, 0) : max(high - entries[0][1], 0)]
-                collected += make_entries(wanted)
-    if [entry[1] for entry in collected] != list(range(low, high)):
+                first_index = entries[0][1]
+                next_index = low + len(collected)
+                start = max(next_index - first_index, 0)
+                stop = max(high - first_index, 0)
+                collected += make_entries(entries[start:stop])
+    if [entry.index for entry in collected] != list(range(low, high)):
         raise FatalError(f"{path}: entries {low} to {high - 1} are not at offset {offset}")
     return collected

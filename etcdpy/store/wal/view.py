@@ -70,10 +70,8 @@ class LogView:
             )
         if end - start <= FAST_PATH_ENTRIES_MAX:
             entries = self._entries[start:end]
-            if (
-                len(entries) == 1
-                or size_of(entries) + ENTRY_OVERHEAD_BYTES * len(entries) <= bytes_max
-            ):
+            count = len(entries)
+            if count == 1 or size_of(entries) + ENTRY_OVERHEAD_BYTES * count <= bytes_max:
                 return entries
         return prefix_within(self._entries, start, end, bytes_max)
 

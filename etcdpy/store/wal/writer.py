@@ -95,7 +95,14 @@ class Wal:
         with fatal_on_os_error("create a write-ahead log in", directory):
             salt = files.random_bytes(SALT_BYTES)
             header = SegmentHeader(
-                1, salt, store_id, metadata, SegmentLink(0, 0, 0), 0, 0, (0, 0, 0)
+                sequence=1,
+                salt=salt,
+                store_id=store_id,
+                metadata=metadata,
+                previous=SegmentLink(0, 0, 0),
+                last_index=0,
+                last_term=0,
+                hard_state=(0, 0, 0),
             )
             current = create_segment(files, directory, header)
         return cls(files, [], current, LogEnd(0, 0, (0, 0, 0)), limits)
@@ -183,10 +190,12 @@ class Wal:
         """
         self._raise_if_failed()
         violation = LogEnd(index, term, self.end.hard_state).find_violation(hard_state, ())
-        if violation or index <= self.end.hard_state[2] or hard_state[2] != index:
+        _, _, old_commit = self.end.hard_state
+        _, _, new_commit = hard_state
+        if violation or index <= old_commit or new_commit != index:
+            reason = violation or f"entry {old_commit} is committed"
             raise FatalError(
-                f"will not restart the log in {self.directory} after entry {index}: "
-                f"{violation or f'entry {self.end.hard_state[2]} is committed'}"
+                f"will not restart the log in {self.directory} after entry {index}: {reason}"
             )
         self._write(INSTALL, self._packer.pack((hard_state, index, term)))
         self.end = LogEnd(index, term, hard_state)

@@ -118,7 +118,7 @@ def _joins(member: SimulatedMember, older: SnapshotInfo) -> bool:
     data_dir = member.data_dir
     segments = scan(data_dir.files, data_dir.wal_path, data_dir.store_id).segments
     try:
-        return choose(member.storage.snapshots, [older], segments, 0).found == older
+        return choose(member.storage.snapshots, [older], segments, 0).snapshot == older
     except FatalError:
         return False
 

@@ -70,17 +70,17 @@ def _load(data_dir: DataDir) -> Tree:
 
 def _restore(data_dir: DataDir, choice: RecoveryPoint) -> Tree:
     """Return the v2 store of the chosen snapshot. Raises: FatalError."""
-    if choice.found is None:
+    if choice.snapshot is None:
         return Tree()
     restorer = ClusterRestorer()
-    with SnapshotReader(data_dir.files, choice.found.path, data_dir.store_id) as reader:
+    with SnapshotReader(data_dir.files, choice.snapshot.path, data_dir.store_id) as reader:
         try:
             for machine, rows in reader.rows():
                 for row in rows if machine == TREE else ():
                     restorer.feed(row)
             return restorer.finish()
         except ContentError as error:
-            raise FatalError(f"{choice.found.path}: {error}") from error
+            raise FatalError(f"{choice.snapshot.path}: {error}") from error
 
 
 def _apply(tree: Tree, entry: Entry) -> None:
