@@ -248,8 +248,10 @@ class Exchange:
         A closed socket looks like a half-close, so it only counts once the request is old.
         """
         connection = self.connection
-        if self.is_done or self.took_ns() < tcp_options.HALF_CLOSE_WAIT_S * NS_PER_S:
-            return not self.is_done
+        if self.is_done:
+            return False
+        if self.took_ns() < tcp_options.HALF_CLOSE_WAIT_S * NS_PER_S:
+            return True
         transport = connection.find_transport()
         sock = None if transport is None else transport.get_extra_info("socket")
         return not (tcp_options.is_closed_by_peer(sock) or connection.is_half_closed)
@@ -282,10 +284,12 @@ class Exchange:
         body = self.body
         if body is None:
             return self.framing
-        # Without a "100 Continue", the client may or may not send the body that we did not read.
-        is_lost = body.expects_continue and not (body.is_consumed and not body.error_text)
-        is_lost = is_lost or (body.is_chunked and bool(body.error_text))
-        if is_lost or body.buffered_bytes + body.left_bytes >= _UNREAD_BYTES_MAX:
+        if body.error_text:
+            is_end_unknown = body.expects_continue or body.is_chunked
+        else:
+            # Without a "100 Continue", the client may or may not send a body that we did not read.
+            is_end_unknown = body.expects_continue and not body.is_consumed
+        if is_end_unknown or body.buffered_bytes + body.left_bytes >= _UNREAD_BYTES_MAX:
             return self.framing._replace(is_keep_alive=False)
         return self.framing
 
@@ -356,7 +360,9 @@ class Exchange:
 
     def pack(self, data: bytes) -> bytes:
         """Return a part of a streaming response in its wire format."""
-        return data if self.framing.is_http10 or not data else wire.chunk(data)
+        if self.framing.is_http10 or not data:
+            return data
+        return wire.chunk(data)
 
     def send(self, data: bytes) -> None:
         """Send a part of a streaming response."""

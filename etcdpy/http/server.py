@@ -64,7 +64,7 @@ class Server(ServerState):
         """
         super().__init__(running_loop(), limits, reached, cors)
         self._connections_max = connections_max
-        # In the order of arrival, because a set would close them in an order that no run repeats.
+        # A dict keeps the order of arrival. A set would close them in another order in each run.
         self._connections: dict[_AnyConnection, None] = {}
         self.is_ready = False
         self.is_suspended = False
@@ -76,7 +76,7 @@ class Server(ServerState):
         self.read_budget = self._http2.read_budget  # for both protocols
         self._http2.large_requests = self.large_requests
         self.grpc = None if grpc is None else self._http2
-        self._tasks: set[asyncio.Task[None]] = set()  # of asynchronous handlers
+        self._tasks: set[asyncio.Task[None]] = set()  # the running asynchronous handlers
         self._acceptor: Acceptor | None = None
         self._is_stopping = False
 
@@ -243,7 +243,9 @@ class Server(ServerState):
         call.is_input_over = is_last
         sender.calls[stream] = call
         try:
-            HttpStream(self, call).start(self._heads[True])
+            HttpStream(self, call).start(
+                self._heads[True]
+            )  # the reader for TLS, which is not muxed
         except Exception as error:  # the other streams of the connection continue
             call.abort_with_error(error)
 

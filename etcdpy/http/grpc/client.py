@@ -173,9 +173,8 @@ class Client:
         for protocol in [known for known in self._protocols if not known.connection.has_calls]:
             self._protocols.remove(protocol)
             protocol.close()
-            self._keepalive_params = self._keepalive_params and self._keepalive_params.after(
-                protocol.connection
-            )
+            if self._keepalive_params:
+                self._keepalive_params = self._keepalive_params.after(protocol.connection)
         try:
             async with asyncio.timeout(self._connect_timeout_s):
                 protocol = await self._dial(self._endpoint)

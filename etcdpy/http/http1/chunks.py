@@ -166,10 +166,10 @@ class ChunkReader:
         return end
 
     def _need(self, data: bytes, position: int, complaint: bytes) -> int:
-        """Return -1 to wait for the rest of a line or trailer, or fail if it is already too
-        long.
-        """
-        return -1 if len(data) - position < LINE_BYTES_MAX else self._fail(complaint)
+        """Return -1 to wait for the rest of a line or trailer, or fail if it is too long."""
+        if len(data) - position < LINE_BYTES_MAX:
+            return -1
+        return self._fail(complaint)
 
     def _fail(self, error_text: bytes) -> int:
         self.error_text = error_text

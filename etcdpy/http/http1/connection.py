@@ -118,20 +118,22 @@ class Connection(Channel):
         body = exchange.body
         if not is_keep_alive or self._is_draining or (body is not None and body.error_text):
             self._close(is_more_due=body is not None and not body.is_over)
-        elif not self._is_processing and (
-            self._is_reading_paused or self.is_half_closed or not self._receiver.is_idle
-        ):
-            self._wait_for_turn()
+        elif not self._is_processing:
+            has_input = self._is_reading_paused or self.is_half_closed or not self._receiver.is_idle
+            if has_input:
+                self._wait_for_turn()
 
     def _wait_for_turn(self) -> None:
         if not self._is_turn_due:
-            self._is_turn_due = self._is_processing = True
+            self._is_turn_due = True
+            self._is_processing = True
             client = self.origin.http_client(self._authorization)
             self.server.read_budget.wait(client, self, self._take_turn)
 
     def _take_turn(self) -> None:
         """Call `process_input`; as in `data_received`, an exception closes only this connection."""
-        self._is_turn_due = self._is_processing = False
+        self._is_turn_due = False
+        self._is_processing = False
         try:
             self.process_input()
         except Exception as error:
@@ -150,9 +152,11 @@ class Connection(Channel):
         self._stop_timer()
         transport, self.transport = self.transport, None
         self._leave_exchange()
-        if transport is not None and self._is_reset_armed:
+        if transport is None:
+            return
+        if self._is_reset_armed:
             transport.abort()  # `close` would end a TLS session cleanly
-        elif transport is not None:
+        else:
             self.server.write_batch.flush(transport)
             if transport.get_write_buffer_size():
                 self._timer = self.server.loop.call_later(LINGER_S, transport.abort)
@@ -221,7 +225,8 @@ class Connection(Channel):
         before_s = self._received_s
         self._received_s = budget.clock()
         if self._received_s - before_s > tcp_options.RESET_WAIT_S and self._is_abandoned(data):
-            self.abort()  # its write would undo those that the client has made since
+            # The client has given up on this write, which could undo those that it has made since.
+            self.abort()
         if not self._is_closing:
             self._receiver.feed(data)
             if self._received_s < budget.until_s or budget.renew():
@@ -331,9 +336,7 @@ class Connection(Channel):
                 self._handle_rejection(event)
 
     def _begin(self, head: Head) -> None:
-        """Start an exchange with the part of the body that has arrived, and pass it to the
-        server.
-        """
+        """Start an exchange with as much of the body as has arrived, and pass it to the server."""
         if self._timer is not None:
             self._stop_timer()  # this head is complete; the next one gets a new timeout
         server = self.server
@@ -349,11 +352,12 @@ class Connection(Channel):
             data = self._receiver.take_whole_body() if is_short else None
             if data is None:
                 body = self._begin_body(head)
-        self._exchange = exchange = Exchange(self, head, framing, data or b"", body)
+        exchange = Exchange(self, head, framing, data or b"", body)
+        self._exchange = exchange
         server.serving_count += 1
         if fields.has_expectation and not _is_supported(fields.headers.get("Expect", "")):
             close = b"Connection: close\r\n" if head.is_http10 else b""
-            exchange.respond(Response(417, close, b"", True, True))
+            exchange.respond(Response(417, close, is_bare=True, is_closing=True))
         else:
             server.serve(exchange)
 
@@ -396,20 +400,18 @@ class Connection(Channel):
     def _update_reading(self) -> None:
         """Pause reading while too much input is buffered, and otherwise resume it."""
         exchange = self._exchange
-        is_much = self._receiver.unread_bytes > _READ_AHEAD_BYTES_MAX or (
-            exchange is not None and exchange.body is not None and exchange.body.is_full
-        )
-        if (
-            is_much != self._is_reading_paused
-            and self.transport is not None
-            and not self.is_half_closed
-        ):
-            self._is_reading_paused = is_much
-            if is_much:
-                self.transport.pause_reading()
-            else:
-                self._received_s = self.server.read_budget.clock()  # the silence was our own
-                self.transport.resume_reading()
+        must_pause = self._receiver.unread_bytes > _READ_AHEAD_BYTES_MAX
+        if not must_pause and exchange is not None and exchange.body is not None:
+            must_pause = exchange.body.is_full
+        if must_pause == self._is_reading_paused or self.transport is None or self.is_half_closed:
+            return
+        self._is_reading_paused = must_pause
+        if must_pause:
+            self.transport.pause_reading()
+        else:
+            # The time of our own pause must not count as silence of the client.
+            self._received_s = self.server.read_budget.clock()
+            self.transport.resume_reading()
 
     # Timeouts and closing
 
@@ -439,11 +441,11 @@ class Connection(Channel):
     def _close_slow_client(self, limit: Limit) -> None:
         """Disconnect a client that has stalled in the middle of a request."""
         self._timer = None
-        if (
-            not self._is_turn_due
-        ):  # otherwise the rest may have arrived, and the turn starts a timer
-            self.server.reached[limit] += 1
-            self.abort()
+        if self._is_turn_due:
+            # The rest may already have arrived. If it has not, the turn starts a new timer.
+            return
+        self.server.reached[limit] += 1
+        self.abort()
 
     def _stop_timer(self) -> None:
         if self._timer is not None:

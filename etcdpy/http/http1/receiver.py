@@ -149,13 +149,19 @@ class Receiver:
             whole = self._continue_head()
         else:
             end = head_end_offset(self._data, self._position)
-            whole = None if end < 0 else self._data[self._position : end]
-            if whole is None:
+            if end < 0:
+                whole = None
                 self._head += self._data[self._position :]
-            self._position = len(self._data) if end < 0 else end
-        if len(self._head if whole is None else whole) > self._head_bytes_max:
+                self._position = len(self._data)
+            else:
+                whole = self._data[self._position : end]
+                self._position = end
+        head_bytes = len(self._head) if whole is None else len(whole)
+        if head_bytes > self._head_bytes_max:
             return self._reject(wire.rejection(431), is_too_long=True)
-        return self._wait() if whole is None else self._begin(whole)
+        if whole is None:
+            return self._wait()
+        return self._begin(whole)
 
     def _skip_stray_bytes(self) -> None:
         while self._stray_bytes and self._data[self._position : self._position + 1] in b"\r\n":

@@ -68,7 +68,7 @@ class Body:
         """
         self._claim: Claim | None = None
         self._reject: Callable[[], None] | None = None
-        self.account: Account | None = None  # of a connection that has other requests too
+        self.account: Account | None = None  # set if the connection carries other requests too
         self._on_change = on_change
         self._on_over: Callable[[], None] | None = None
         self._parts: list[bytes | memoryview] = []
@@ -167,9 +167,8 @@ class Body:
             while not self.is_over and self.buffered_bytes <= min(SMALL_BYTES_MAX, bytes_max):
                 await self._change()
         is_unknown = self.is_chunked and not self.is_over
-        size = min(
-            UNKNOWN_BYTES if is_unknown else self.buffered_bytes + self.left_bytes, bytes_max
-        )
+        expected_bytes = UNKNOWN_BYTES if is_unknown else self.buffered_bytes + self.left_bytes
+        size = min(expected_bytes, bytes_max)
         if size <= SMALL_BYTES_MAX or self.error_text:
             return
         self._claim = Claim(memory, self, client, self.account)
@@ -201,8 +200,7 @@ class Body:
         return data
 
     async def read(self, bytes_max: int) -> bytes:
-        """Return the whole body, or stop early and return what was read once it exceeds
-        `bytes_max`.
+        """Return the whole body, or what has been read as soon as that exceeds `bytes_max`.
 
         Raises: BodyError.
         """
@@ -211,9 +209,12 @@ class Body:
         size = 0
         while size <= bytes_max and not self.is_consumed:
             await self.wait_readable()
-            parts.append(self.read_available())
-            size += len(parts[-1])
-            has_outgrown = self.is_chunked and size - len(parts[-1]) <= UNKNOWN_BYTES < size
+            part = self.read_available()
+            parts.append(part)
+            size_before = size
+            size += len(part)
+            # A chunked body first claims only `UNKNOWN_BYTES`. Past that, it claims its limit.
+            has_outgrown = self.is_chunked and size_before <= UNKNOWN_BYTES < size
             if has_outgrown and self._claim is not None:
                 await self._receive(self._claim, bytes_max, size)
         if self.error_text and size <= bytes_max:

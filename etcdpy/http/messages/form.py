@@ -84,7 +84,8 @@ def parse(text: bytes, values: dict[bytes, bytes]) -> FormError | None:
                 if value:
                     value = _decode(value, _FIELD_AS_QUOTED)
             except FormError as bad_escape:
-                error = error or bad_escape
+                if error is None:
+                    error = bad_escape
                 continue
         if field and name not in values:
             values[name] = value
@@ -123,8 +124,9 @@ def _check_parameters(text: bytes) -> None:
     seen: dict[bytes, bytes] = {}
     position = 0
     while parameter := _PARAMETER.match(text, position):
+        name = parameter[1].lower()
         value = parameter[2].strip(b'"')
-        if seen.setdefault(parameter[1].lower(), value) != value:
+        if seen.setdefault(name, value) != value:
             raise FormError(b"mime: duplicate parameter name")
         position = parameter.end()
     if text[position:].strip() not in (b"", b";"):

@@ -132,7 +132,8 @@ def head_end_offset(data: bytes | bytearray, start: int = 0) -> int:
     Lines end with LF or CRLF.
     """
     end = data.find(b"\n\r\n", start)
-    bare = data.find(b"\n\n", start, end + 1 if end >= 0 else len(data))
+    search_end = end + 1 if end >= 0 else len(data)
+    bare = data.find(b"\n\n", start, search_end)  # an earlier empty line without a CR
     if bare >= 0:
         return bare + 2
     return end + 3 if end >= 0 else -1
@@ -149,14 +150,16 @@ def split_fields(block: bytes) -> Iterator[tuple[bytes, bytes]]:
         field = _FIELD.fullmatch(lines.removesuffix(b"\r").rstrip(_BLANK))
         if field is None:  # the empty line, a continued header or an error
             parts = [part.removesuffix(b"\r") for part in lines.split(b"\n")]
-            if not (first := parts[0]):
+            first = parts[0]
+            if not first:
                 return
             if first[0] in _BLANK:
                 raise FieldError(b"malformed MIME header initial line: %b" % first)
             if b":" not in first:
                 raise FieldError(b"malformed MIME header: missing colon: " + go_quote_bytes(first))
             line = b" ".join([part.strip(_BLANK) for part in parts])
-            if (field := _FIELD.fullmatch(line)) is None:
+            field = _FIELD.fullmatch(line)
+            if field is None:
                 raise FieldError(b"malformed MIME header line: %b" % line)
         yield field[1], field[2]
 
@@ -179,7 +182,7 @@ def read_fields(block: bytes, *, is_http10: bool, needs_host: bool) -> Fields | 
         return _NO_HOST
     if hosts and not _HOST.fullmatch(hosts[0]):
         return _BAD_HOST
-    if b" " in b"".join(values):
+    if b" " in b"".join(values):  # a header name has a blank
         return _BAD_NAME
     connection = values.get(b"connection", [])
     if is_http10:  # Go then ignores a "close" next to "keep-alive"
@@ -290,16 +293,20 @@ class HeadReader:
 
     def check_line(self, line: bytes, *, is_first: bool) -> bytes | None:
         """Return the error response for a request line without its LF, or None if it is valid."""
-        read = _read_line(line.removesuffix(b"\r"), is_muxed=is_first and self._is_muxed)
-        return read if isinstance(read, bytes) else _check_target(read) or None
+        parsed = _read_line(line.removesuffix(b"\r"), is_muxed=is_first and self._is_muxed)
+        if isinstance(parsed, bytes):
+            return parsed
+        return _check_target(parsed) or None
 
     def _find_authorized(self, block: bytes) -> Fields | None:
         """Look up a block that has one simple Authorization line; return None on a cache miss.
 
         The rest of the block is the cache key. A hit is six times as fast as `_read_fields`.
         """
-        start = block.find(_PLAIN_SECRET_PART) - 1
-        line = _SECRET_LINE.match(block, start) if start >= 0 else None
+        start = block.find(_PLAIN_SECRET_PART) - 1  # the part lacks the "A", which has either case
+        if start < 0:
+            return None
+        line = _SECRET_LINE.match(block, start)
         if line is None:
             return None
         fields = self._usual.get(block[:start] + block[line.end() :])
@@ -311,7 +318,9 @@ class HeadReader:
         if block in blocks:
             return blocks[block]
         before, secret, after = block.lower().partition(_SECRET)
-        if secret and _SECRET not in after and (line := _SECRET_LINE.match(block, len(before))):
+        has_one_secret = secret == _SECRET and _SECRET not in after
+        line = _SECRET_LINE.match(block, len(before)) if has_one_secret else None
+        if line is not None:
             rest = block[: line.start()] + block[line.end() :]
             fields = self._read_fields(rest, is_http10=is_http10, needs_host=needs_host)
             return fields if isinstance(fields, bytes) else fields.with_authorization(line[1])

@@ -68,7 +68,11 @@ def host_of(raw: bytes, method: str) -> bytes:
     if method == "CONNECT":
         text = b"http://" + text
     _, mark, rest = text.partition(b"://")
-    return unescape(rest.partition(b"/")[0].rpartition(b"@")[2]) if mark else b""
+    if not mark:
+        return b""
+    authority, _, _ = rest.partition(b"/")
+    _, _, host = authority.rpartition(b"@")
+    return unescape(host)
 
 
 def _path_of_url(text: bytes) -> bytes:
@@ -100,7 +104,9 @@ def clean(path: bytes) -> bytes:
         elif part not in (b"", b"."):
             kept.append(part)
     cleaned = b"/" + b"/".join(kept)
-    return cleaned + b"/" if path.endswith(b"/") and kept else cleaned
+    if path.endswith(b"/") and kept:
+        cleaned += b"/"
+    return cleaned
 
 
 def redirect_to(path: bytes, raw_query: bytes) -> tuple[bytes, bytes]:

@@ -105,17 +105,20 @@ DEFAULT_FRAMING = Framing()
 #: The JSON gateway's status for a cancelled call. It is in no RFC, so Go has no phrase for it.
 _CLIENT_CLOSED = {499: "status code 499"}
 _REASONS = {status.value: status.phrase for status in HTTPStatus} | _CLIENT_CLOSED
+_VERSIONS = {False: "HTTP/1.1", True: "HTTP/1.0"}  # by `is_http10`
 _STATUS_LINES = {
-    (status, is_http10): f"HTTP/1.{0 if is_http10 else 1} {status} {phrase}\r\n".encode()
+    (status, is_http10): f"{version} {status} {phrase}\r\n".encode()
     for status, phrase in _REASONS.items()
-    for is_http10 in (False, True)
+    for is_http10, version in _VERSIONS.items()
 }
 
 
 def status_line(status: int, is_http10: bool = False) -> bytes:
     """Return the status line of a response, with Go's reason phrase."""
     known = _STATUS_LINES.get((status, is_http10))
-    return known or f"HTTP/1.{0 if is_http10 else 1} {status} status code {status}\r\n".encode()
+    if known is not None:
+        return known
+    return f"{_VERSIONS[is_http10]} {status} status code {status}\r\n".encode()
 
 
 def encode_parts(response: Response, framing: Framing, date: bytes, cors: bytes) -> list[bytes]:

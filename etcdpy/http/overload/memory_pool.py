@@ -165,12 +165,11 @@ class Pool:
     def list_waits(self) -> list[Wait]:
         """Return an entry for each claim that waits, for monitoring."""
         now_s = monotonic()
-        waiting = (
-            claim_and_time
-            for account in self._accounts.values()
-            for claim_and_time in account.waiting.items()
-        )
-        return [Wait(claim.client, 1, now_s - since_s) for claim, since_s in waiting]
+        waits = []
+        for account in self._accounts.values():
+            for claim, since_s in account.waiting.items():
+                waits.append(Wait(claim.client, 1, now_s - since_s))
+        return waits
 
     def _fits_connection(self, claim: Claim) -> bool:
         held_bytes = claim.account.held_bytes + claim.size
@@ -236,7 +235,9 @@ class Pool:
         for account in changed:
             self._queue(account)
         while self._next is not None or self._turns:
-            account = self._next = self._next or self._turns.pop()
+            if self._next is None:
+                self._next = self._turns.pop()
+            account = self._next
             claim = self._find_first(account)
             if claim is not None and not self._fits_shared(claim):
                 break
@@ -266,9 +267,10 @@ class Pool:
             for claim in self._granted
             if claim.holder is not None and claim.stall.check(claim.holder.find_stall()) >= STALL_S
         ]
-        for holder in stalled if self._next is not None else ():
-            self._resets.add()
-            holder.reset()
+        if self._next is not None:
+            for holder in stalled:
+                self._resets.add()
+                holder.reset()
         for account in self._accounts.values():
             self._serve_soon(account)
         self._check_later()

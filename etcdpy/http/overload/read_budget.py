@@ -52,8 +52,8 @@ class ReadBudget:
         """`soon` is the event loop's `call_soon`."""
         self._soon = soon
         self.clock = clock
-        # Turns are charged by it. A quiet connection would otherwise pay for a preemption during
-        # its turn, and wait until each of a hundred others has used as much.
+        # Turns are charged in CPU time. A quiet connection would otherwise pay for a preemption
+        # during its turn, and wait until each of a hundred others has used as much.
         self.cpu_clock: Callable[[], float] = thread_time
         self.waiting: FairQueue[Callable[[], None]] = FairQueue()
         self.held_bytes = 0  # in all backlogs
@@ -99,7 +99,8 @@ class ReadBudget:
         used_s = self.cpu_clock()
         for _ in range(len(self.waiting)):  # a lone connection yields after each turn
             try:
-                self.waiting.pop()()
+                work = self.waiting.pop()
+                work()
             except Exception as error:  # the other connections must still be served
                 report("failed to handle a client's requests", error)
             before_s = used_s
@@ -124,7 +125,7 @@ class Backlog:
         self.size_bytes = 0
         self._is_new = True  # the connection has not had a turn
         self._opened_s = 0.0  # when the last batch got its first input
-        self.arrival_s = budget.clock()  # of the input that was last taken
+        self.arrival_s = budget.clock()  # when the input that was last taken arrived
 
     @property
     def is_empty(self) -> bool:
@@ -143,13 +144,15 @@ class Backlog:
         self._count(len(data))
         # The first input stays apart: a connection's first turn must be short, because a quiet one
         # waits for those of all connections that began to wait before it.
-        is_open = len(parts) > self._is_new and len(parts[-1][1]) < _BATCH_BYTES_MAX
-        if is_open and now_s - self._opened_s < _BATCH_S:
-            parts[-1][1].extend(data)
-            parts[-1] = (now_s, parts[-1][1])
-        else:
-            self._opened_s = now_s
-            parts.append((now_s, bytearray(data)))
+        apart_count = 1 if self._is_new else 0
+        if len(parts) > apart_count:
+            _, batch = parts[-1]
+            if len(batch) < _BATCH_BYTES_MAX and now_s - self._opened_s < _BATCH_S:
+                batch.extend(data)
+                parts[-1] = (now_s, batch)
+                return
+        self._opened_s = now_s
+        parts.append((now_s, bytearray(data)))
 
     def take(self) -> bytes:
         """Remove and return the oldest batch, if there is one."""
@@ -158,9 +161,14 @@ class Backlog:
             return b""
         parts = self._parts
         self.arrival_s, data = parts.popleft()
-        while parts and len(data) + len(parts[0][1]) <= QUIET_BYTES_MAX:  # or it never catches up
-            self.arrival_s, more = parts.popleft()
-            data += more
+        # Join small batches, or a connection that takes one in each turn would never catch up.
+        while parts:
+            arrival_s, batch = parts[0]
+            if len(data) + len(batch) > QUIET_BYTES_MAX:
+                break
+            parts.popleft()
+            self.arrival_s = arrival_s
+            data += batch
         self._count(-len(data))
         return bytes(data)
 

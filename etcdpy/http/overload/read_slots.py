@@ -85,9 +85,9 @@ class ReadSlots:
 
     def _serve(self) -> None:
         self._is_serve_due = False
-        self._working -= {
-            reader for reader in self._working - self._long if reader.find_stall() is not None
-        }
+        short = self._working - self._long
+        stalled = {reader for reader in short if reader.find_stall() is not None}
+        self._working -= stalled
         granted = []
         while (reader := self._find_next()) is not None:
             del self.waiting[reader]
@@ -104,5 +104,9 @@ class ReadSlots:
             return None
         served = {self._clients[reader] for reader in self._working}
         waiting = [reader for reader in self._clients if reader in self.waiting]
-        oldest = waiting[0] if waiting and len(self._working) < SLOTS_MAX else None
-        return next((reader for reader in waiting if self._clients[reader] not in served), oldest)
+        for reader in waiting:
+            if self._clients[reader] not in served:
+                return reader
+        if waiting and len(self._working) < SLOTS_MAX:
+            return waiting[0]
+        return None

@@ -35,9 +35,11 @@ class Stall:
 
     def check(self, progress: Hashable) -> float:
         """Return the seconds without progress. Call it every `CHECK_S` with a `find_stall`."""
-        is_stalled = progress is not None and progress == self._progress
+        if progress is not None and progress == self._progress:
+            self._stalled_s += CHECK_S
+        else:
+            self._stalled_s = 0.0
         self._progress = progress
-        self._stalled_s = self._stalled_s + CHECK_S if is_stalled else 0.0
         return self._stalled_s
 
 

@@ -201,7 +201,8 @@ class Acceptor:
                 self._timer = self._loop.call_later(ACCEPT_RETRY_DELAY_S, self._retry_accept)
                 return
             if tcp_options.is_closed_by_peer(accepted, tcp_options.HALF_CLOSE_WAIT_S):
-                accepted.close()  # its write would undo those that the client has made since
+                # The client has given up. Its write could undo those that it has made since.
+                accepted.close()
                 if listener.is_tls:  # like any other probe
                     remote = format_remote_address(address)
                     verification.log_rejected_connection(remote, ProbeError("EOF"), logging.DEBUG)

@@ -81,7 +81,8 @@ class TrustStore:
         if reason is not None:
             raise rejection(reason)
         search = _ChainSearch(self._roots, presented[1:], now_s)
-        for chain in [(leaf,)] if self._has(leaf) else search.extend((leaf,)):
+        candidates = [(leaf,)] if self._has(leaf) else search.extend((leaf,))
+        for chain in candidates:
             if not has_valid_policies(chain):
                 reason = RejectionReason.POLICY
             elif not all(certificate.allows(self.usage) for certificate in chain):
@@ -123,9 +124,9 @@ class _ChainSearch:
     def _is_issuer(self, issuer: Certificate, chain: Chain) -> bool:
         """Return whether a certificate is a valid issuer of the last one in a chain."""
         self.checks_count += 1
-        if self.checks_count > SIGNATURE_CHECKS_MAX or any(
-            _is_same(issuer, certificate) for certificate in chain
-        ):
+        if self.checks_count > SIGNATURE_CHECKS_MAX:
+            return False
+        if any(_is_same(issuer, certificate) for certificate in chain):
             return False
         if not issuer.can_sign or not is_signed_by(chain[-1], issuer):
             return False

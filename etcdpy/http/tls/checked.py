@@ -81,7 +81,8 @@ class CheckedContext(ssl.SSLContext):
     ) -> CheckedObject:
         """Return one end of a connection. A client verifies `host`; `protocols` are for ALPN."""
         self.set_alpn_protocols(protocols)
-        host = host and host.removesuffix(".")  # Go rejects a server name with a final dot
+        if host:
+            host = host.removesuffix(".")  # Go rejects a server name with a final dot
         ssl_object = self.wrap_bio(incoming, outgoing, self.verifier.is_server, host)
         assert isinstance(ssl_object, CheckedObject)
         ssl_object.verifier = self.verifier

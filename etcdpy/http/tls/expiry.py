@@ -19,7 +19,10 @@ def read_expiries(cert_file: str, ca_file: str = "") -> dict[str, float]:
     certificates = read_certificates(cert_file)
     authorities = read_certificates(ca_file)
     chain = certificates[:1]
-    while chain and (issuer := _find_issuer(chain, certificates)) and issuer not in chain:
+    while chain:
+        issuer = _find_issuer(chain, certificates)
+        if not issuer or issuer in chain:
+            break
         chain.append(issuer)
     expiries = {}
     if authorities:
@@ -37,9 +40,8 @@ def read_expiries(cert_file: str, ca_file: str = "") -> dict[str, float]:
             for authority in issuers
             if any(is_signed_by(certificate, authority) for certificate in chain)
         ]
-        expiries[ca_file] = max(
-            authority.not_after_s for authority in signers or issuers or authorities
-        )
+        relevant = signers or issuers or authorities
+        expiries[ca_file] = max(authority.not_after_s for authority in relevant)
     if chain:
         expiries[cert_file] = min(certificate.not_after_s for certificate in chain)
     return expiries
@@ -60,9 +62,11 @@ def _find_issuer(chain: list[Certificate], candidates: list[Certificate]) -> Cer
 
 def read_certificates(path: str) -> list[Certificate]:
     """Return the valid certificates in a file, or none if it cannot be read."""
-    certificates = []
+    certificates: list[Certificate] = []
+    if not path:
+        return certificates
     with contextlib.suppress(TlsError):
-        for der in decode_authorities(read(path)) if path else ():
+        for der in decode_authorities(read(path)):
             with contextlib.suppress(ValueError):
                 certificates.append(parse_certificate(der))
     return certificates

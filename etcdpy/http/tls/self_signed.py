@@ -63,7 +63,7 @@ def make_self_signed(directory: Path, addresses: Sequence[str], years: int = 1) 
     return files
 
 
-def _write(made: SelfSigned, hosts: Sequence[str], valid_for: datetime.timedelta) -> None:
+def _write(files: SelfSigned, hosts: Sequence[str], valid_for: datetime.timedelta) -> None:
     """Write key and certificate; the key is readable by its owner only. Raises: OSError."""
     key = ec.generate_private_key(ec.SECP521R1())
     organisation = x509.Name([x509.NameAttribute(NameOID.ORGANIZATION_NAME, "etcd")])
@@ -94,10 +94,10 @@ def _write(made: SelfSigned, hosts: Sequence[str], valid_for: datetime.timedelta
         .sign(key, hashes.SHA512())
     )
     pem = serialization.Encoding.PEM
-    made.cert.write_bytes(certificate.public_bytes(pem))
+    files.cert.write_bytes(certificate.public_bytes(pem))
     with contextlib.suppress(OSError):  # some mounts, such as SMB shares, have fixed modes
-        os.chmod(made.cert, 0o644)
-    descriptor = os.open(made.key, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
+        os.chmod(files.cert, 0o644)
+    descriptor = os.open(files.key, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
     with os.fdopen(descriptor, "wb") as file:
         file.write(
             key.private_bytes(

@@ -81,11 +81,9 @@ class ClientVerifier:
         error_text = error_text or self._restrictions.describe_revocation(presented)
         if error_text:
             raise CertificateRejectedError(error_text, leaf)
-        return (
-            tuple(certificate.names.common_name for certificate in chain)
-            if settings.client_cert_auth
-            else ()
-        )
+        if not settings.client_cert_auth:
+            return ()
+        return tuple(certificate.names.common_name for certificate in chain)
 
 
 def describe_handshake_error(error: BaseException) -> str:

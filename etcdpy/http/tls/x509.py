@@ -249,10 +249,11 @@ def _policies(values: Mapping[str, bytes]) -> Policies:
         for oid in (_Id.POLICIES, _Id.POLICY_MAPPINGS, _Id.POLICY_CONSTRAINTS)
     )
     counts = {constraint.tag: constraint for constraint in constraints}
+    oid_pairs = (mapping.children() for mapping in mappings)
     inhibit_any = values.get(_Id.INHIBIT_ANY_POLICY)
     return Policies(
         frozenset(policy.children()[0].oid() for policy in asserted),
-        tuple((old.oid(), new.oid()) for old, new in (mapping.children() for mapping in mappings)),
+        tuple((old.oid(), new.oid()) for old, new in oid_pairs),
         _count(counts.get(0x80)),
         _count(counts.get(0x81)),
         _count(None if inhibit_any is None else single(inhibit_any)),

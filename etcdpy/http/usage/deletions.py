@@ -139,7 +139,8 @@ class DeletionLog:
         if run.keys_count >= LISTED_KEYS_MIN:
             if len(self._deletions) >= DELETIONS_MAX:
                 self._evict()
-            self._deletions.append(_deletion_of_run(name[0], name[1], run))
+            deleter, api, _ = name
+            self._deletions.append(_deletion_of_run(deleter, api, run))
 
     def _evict(self) -> None:
         """Make room, so that a flood of small deletions cannot displace a larger one."""

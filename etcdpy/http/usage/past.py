@@ -58,7 +58,7 @@ class Past:
     def __init__(self, watchers_by_client: Table, watchers_by_prefix: Table) -> None:
         self._watchers_by_client = watchers_by_client
         self._watchers_by_prefix = watchers_by_prefix
-        self._resolutions = [_Resolution(*durations_s) for durations_s in RESOLUTIONS_S]
+        self._resolutions = [_Resolution(step_s, kept_s) for step_s, kept_s in RESOLUTIONS_S]
         self.began_ms = 0  # when the first interval began
 
     def add(self, interval: Interval, wall_ms: int) -> None:
