@@ -5,8 +5,8 @@ from etcdpy.http.exchange import Exchange
 from etcdpy.http.known_clients import is_command_line
 from etcdpy.http.messages import wire
 
-# Scripts take any output of these for a value, or for a sign that the member is ready. Elsewhere,
-# an empty body would pass through jq as an empty result.
+# The rejection of these reads has no body, because scripts take any output for a value or for a
+# sign that the member is ready. Other rejections need one: jq turns no input into an empty result.
 _PLAIN_READS = (b"v2/raw", b"v2/machines", b"version")
 
 

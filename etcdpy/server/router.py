@@ -95,7 +95,8 @@ class Router(Server):
         self.intercept: Callable[[Exchange], bool] | None = None
         #: The prefixes of the request targets that are served even before `set_ready`.
         self.early_targets: tuple[bytes, ...] = ()
-        self._held: dict[Exchange, None] = {}  # the other requests, in the order of arrival
+        # The requests that wait for `set_ready`, in the order of arrival.
+        self._held: dict[Exchange, None] = {}
 
     def set_ready(self) -> None:
         """Start serving, now that the member has joined and its cluster ID is known."""
@@ -121,20 +122,17 @@ class Router(Server):
             return
         if log.isEnabledFor(logging.DEBUG) and self._routes.has_cors:
             transport = exchange.connection.find_transport()
-            source = format_remote_address(
-                transport.get_extra_info("peername") if transport else None
-            )
+            address = transport.get_extra_info("peername") if transport else None
+            source = format_remote_address(address)
             log.debug("[%s] %s remote:%s", head.method, _decode(head.target), source)
         try:
             api = self._keys_api
             safe_key = _JSON_SAFE_KEY(head.target)
             intercept = self.intercept
-            if (
-                intercept is not None
-                and (safe_key is None or head.fields.is_from_browser)
-                and intercept(exchange)
-            ):
-                return
+            if intercept is not None:
+                may_be_for_console = safe_key is None or head.fields.is_from_browser
+                if may_be_for_console and intercept(exchange):
+                    return
             if api is None or safe_key is None or head.method not in METHODS:
                 self._route(exchange)
             elif self._access is None or self._is_admitted(self._access, exchange):

@@ -53,7 +53,7 @@ class RecordedDeletion:
     def set_exception(self, error: EtcdError, /) -> None:
         """Pass the error on. After a timeout, the directory may still be deleted."""
         if error.code == RAFT_INTERNAL and self._is_recursive:
-            self._record(0, 0, 0, 0)
+            self._record(time_ms=0, index=0, log_index=0, keys_count=0)
         self._outcome.set_exception(error)
 
     def _record_if_large(self, time_ms: int, index: int, log_index: int, keys_count: int) -> None:

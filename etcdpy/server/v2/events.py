@@ -29,6 +29,8 @@ _EXPIRING_FILE: Final = (
     b'%b{"key":"%b","value":"%b","expiration":"%b","ttl":%d,"modifiedIndex":%d,"createdIndex":%d}'
 )
 _ACTION_ONLY = b'{"action":"%b"}\n'
+#: What precedes the first child of a directory.
+_BEFORE_FIRST = b',"nodes":['
 
 
 def render_event(event: Event) -> bytes:
@@ -90,8 +92,8 @@ def render_node(node: ViewFields, before: bytes = b"") -> bytes:
         if expiration_ns is None:
             return _FILE % (before, name, escape(value), modified, created)
         if ttl_s:
-            ends = encode_time(expiration_ns)
-            return _EXPIRING_FILE % (before, name, escape(value), ends, ttl_s, modified, created)
+            expiry = encode_time(expiration_ns)
+            return _EXPIRING_FILE % (before, name, escape(value), expiry, ttl_s, modified, created)
     head, tail = _split_at_nodes(node)
     return before + head + tail
 
@@ -101,6 +103,7 @@ def _render_node_pieces(node: ViewFields, before: bytes) -> Iterator[bytes]:
     if not value:
         yield render_node(node, before)
         return
+    # Render the node with an empty value, and yield the real one between the two quotes.
     emptied = render_node((key, b"", is_dir, expiration_ns, ttl_s, modified, created), before)
     head, name, tail = emptied.rpartition(b'"value":"')
     yield head + name
@@ -113,29 +116,30 @@ def render_rows(rows: Iterable[Row]) -> Iterator[bytes]:
 
     An empty piece means that work was done without producing output.
     """
-    tails: list[bytes] = []  # of the open directories
+    tails: list[bytes] = []  # the JSON that will end each open directory
     before = _EVENT_HEADS[GET]  # what precedes the next node
     for shown, is_open in rows:
         if shown is None:
-            if is_open:
+            if is_open:  # work without output
                 yield b""
                 continue
-            yield tails.pop() if before is _BEFORE_FIRST else b"]" + tails.pop()
-        elif is_open:
+            # A directory ends. If it had no children, its list of nodes was never begun.
+            if before is _BEFORE_FIRST:
+                yield tails.pop()
+            else:
+                yield b"]" + tails.pop()
+        elif is_open:  # a directory begins
             head, tail = _split_at_nodes(shown)
             tails.append(tail)
             yield before + head
             before = _BEFORE_FIRST
             continue
-        elif len(shown[1] or b"") > PIECE_BYTES:
+        elif len(shown[1] or b"") > PIECE_BYTES:  # a file with a long value
             yield from _render_node_pieces(shown, before)
         else:
             yield render_node(shown, before)
         before = b","
     yield b"}\n"
-
-
-_BEFORE_FIRST = b',"nodes":['
 
 
 def _split_at_nodes(node: ViewFields) -> tuple[bytes, bytes]:

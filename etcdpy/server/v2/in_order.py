@@ -69,9 +69,8 @@ class InOrderWrite:
         tree = self._tree
         # This refresh keeps the stored value and notifies no watcher, so only the index changes.
         version = stored_membership.cluster_version(tree) or "0.0.0"
-        skip = stored_membership.set_cluster_version(version, command.now_ns)._replace(
-            is_refresh=True
-        )
+        set_version = stored_membership.set_cluster_version(version, command.now_ns)
+        skip = set_version._replace(is_refresh=True)
         try:
             for index in range(tree.index + 1, tree.index + 1 + _SKIPPED_COUNT_MAX):
                 if tree.find_node(below(command.path) + b"%020d" % index) is None:

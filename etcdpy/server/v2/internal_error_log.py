@@ -16,4 +16,7 @@ _EXPECTED_CAUSES = (NOT_ENOUGH_STARTED, UNHEALTHY, CONNECTION_LOST.decode(), LEA
 
 def log_cause(cause: str) -> None:
     """Log the cause of an "Internal Server Error" response."""
-    _log.error("%s" if cause in _EXPECTED_CAUSES else "got unexpected response error (%s)", cause)
+    if cause in _EXPECTED_CAUSES:
+        _log.error("%s", cause)
+    else:
+        _log.error("got unexpected response error (%s)", cause)

@@ -21,7 +21,8 @@ log = logging.getLogger("etcdpy.etcdserver.api.v2http")
 
 #: A value up to this size is rendered in one step, which takes 40 ms if it is binary.
 INLINE_VALUE_BYTES_MAX: Final = 1024 * 1024
-#: The same for a watch that is behind. The longer step makes writers wait, so it catches up.
+#: A watch that is behind has this higher limit. The longer step makes writers wait, which lets the
+#: watch catch up.
 _CATCH_UP_VALUE_BYTES_MAX: Final = 4 * INLINE_VALUE_BYTES_MAX
 #: The time limit for the slices of one event loop iteration: a fifth of an election timeout.
 _STEP_S_MAX: Final = 0.2
@@ -46,7 +47,7 @@ class _Body:
         self._whole = b""
 
     def advance(self) -> None:
-        """Render a slice, or serve the next client. One that has left needs no body."""
+        """Render a slice, or serve the next client. Nothing is rendered if that client has left."""
         exchange, send = self.clients[0]
         if not (self._whole or exchange.is_done):
             part, is_last = render_slice(self._pieces)
@@ -69,20 +70,20 @@ class LargeBodies:
 
     def __init__(self, tree: Tree) -> None:
         self._tree = tree
-        self._index = 0  # the lowest store index of a body since there was none
+        self._index = 0  # the lowest store index of any body since `_bodies` was last empty
         self._bodies: dict[Hashable, _Body] = {}  # the oldest first
 
     def takes(self, event: Event) -> bool:
         """Return whether a watch's event must be rendered here, and not in one step."""
-        return is_large(event) and (
-            event.index == self._tree.index or is_large(event, _CATCH_UP_VALUE_BYTES_MAX)
-        )
+        if not is_large(event):
+            return False
+        is_latest = event.index == self._tree.index
+        return is_latest or is_large(event, _CATCH_UP_VALUE_BYTES_MAX)
 
     def render_event(self, event: Event, exchange: Exchange, send: Callable[[bytes], None]) -> None:
         """Call `send` later with the event's JSON line."""
-        self.render(
-            (event.action, event.node, event.prev_node), render_event_pieces(event), exchange, send
-        )
+        key = (event.action, event.node, event.prev_node)
+        self.render(key, render_event_pieces(event), exchange, send)
         self._index = min(self._index, event.index)
 
     def render(
@@ -99,7 +100,8 @@ class LargeBodies:
         if not self._bodies:
             self._index = self._tree.index
             self._schedule()
-        self._bodies.setdefault(key, _Body(pieces)).clients.append((exchange, send))
+        body = self._bodies.setdefault(key, _Body(pieces))
+        body.clients.append((exchange, send))
 
     def _schedule(self) -> None:
         running_loop().call_soon(self._run, time.perf_counter())
@@ -125,8 +127,10 @@ class LargeBodies:
         except Exception:  # one failed body must not stop the others
             log.exception("failed to send a large value")
             while body.clients:
-                body.clients.popleft()[0].abort()
+                exchange, _ = body.clients.popleft()
+                exchange.abort()
         if body.is_rendered or not body.clients:
             del self._bodies[key]
-            if body.clients:  # they go last, because a popular value may never run out of them
+            if body.clients:
+                # Move the body to the end, because a popular value may never run out of clients.
                 self._bodies[key] = body

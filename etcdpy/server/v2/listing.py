@@ -111,7 +111,9 @@ class ListingSender:
         if not needs_length:
             exchange.begin(headers)
         size = _BUFFER_BYTES + body.listing.child_count * _NAME_BYTES
-        reader.grant.claim(size + body.is_shared * SHARED_BYTES_MAX, is_large=True)
+        if body.is_shared:
+            size += SHARED_BYTES_MAX
+        reader.grant.claim(size, is_large=True)
         await reader.wait()
         if needs_length:
             length = await self._render(body, exchange, reader, is_sending=False)

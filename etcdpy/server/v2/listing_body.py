@@ -26,7 +26,7 @@ BYTES_PER_CLOCK_CHECK = 2 * 1024
 #: A body is shared up to these limits, which make about 2 MiB of JSON.
 SHARED_NODES_MAX = 20_000
 SHARED_BYTES_MAX: Final = 1024 * 1024
-#: How long it is shared. Its JSON lacks the refreshes of that time, which are no changes.
+#: How long a body is shared. It misses the TTL refreshes of that time, which count as no change.
 SHARED_S = 1.0
 
 
@@ -99,7 +99,7 @@ class SharedBodies:
 
     def __init__(self, tree: Tree) -> None:
         self._tree = tree
-        #: With the last store index at which each was still current.
+        #: Each body, and the last store index at which it was known to be current.
         self._bodies: dict[ReadPlan, tuple[ListingBody, int]] = {}
 
     def open(self, plan: ReadPlan, now_ns: int) -> ListingBody:
@@ -112,7 +112,7 @@ class SharedBodies:
                 return body
             running_loop().call_later(SHARED_S, self._expire, plan, body)
         else:
-            body = known[0]
+            body, _ = known
         body.holders_count += 1
         self._bodies[plan] = (body, tree.index)
         return body

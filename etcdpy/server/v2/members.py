@@ -120,7 +120,7 @@ async def get_peer_members(backend: Backend, exchange: Exchange) -> Response:
             row["isLearner"] = True
         rows.append(row)
     headers = JSON_TYPE + b"X-Etcd-Cluster-Id: %x\r\n" % backend.cluster_id
-    # identifies etcdpy to joining members
+    # This header tells a joining member that the cluster runs etcdpy.
     headers += b"%b: %d\r\n" % (PROTOCOL.encode(), PROTOCOL_VERSION)
     headers += b"%b: %d\r\n" % (CLUSTER_LEVEL.encode(), backend.feature_level)
     if backend.has_default_quota:

@@ -41,12 +41,15 @@ class Metering:
         head = exchange.head
         account = exchange.connection.origin.account
         if head.fields.authorization:
-            account = exchange.connection.origin.v2_users.find(head.fields.authorization) or account
+            user_account = exchange.connection.origin.v2_users.find(head.fields.authorization)
+            if user_account is not None:
+                account = user_account
         size_bytes = bytes_out
         if head.method not in _READS:
             account.writes += 1
             size_bytes += len(exchange.data)
-        account.requests = count = account.requests + 1
+        count = account.requests + 1
+        account.requests = count
         if count >= account.due or size_bytes >= LARGE_BYTES:
             weight = self._usage.weigh(account, size_bytes)
             if weight:

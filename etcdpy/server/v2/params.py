@@ -70,7 +70,8 @@ def parse(request: Request) -> Params:
         error = _read_form(request, values)
     if request.raw_query:
         query_error = form.parse(request.raw_query, values)
-        error = error or query_error
+        if error is None:
+            error = query_error
     if error is not None:
         raise EtcdError(error_texts.INVALID_FORM, error.cause)
     if method == "DELETE":
@@ -78,6 +79,7 @@ def parse(request: Request) -> Params:
         return convert(method, values)
     if b"value" in values or not (request.body or request.has_unread_body):
         return convert(method, values)
+    # The request has a body but no value. Reject it unless it cannot have been meant as one.
     parsed = convert(method, values)
     if parsed.is_dir or parsed.is_refresh or not _has_stray_body(request):
         return parsed

@@ -63,7 +63,8 @@ class WritePlan:
 class ReadPlan(NamedTuple):
     """A read of the local tree. A quorum read first waits for `linearized`.
 
-    With `after`, it then waits for a change after that index. 0 means that it does not, or no more.
+    With `after`, it then waits for a change after that index. If `after` is 0, there is nothing to
+    wait for: the client has no index yet, or the wait has ended.
     """
 
     path: bytes
@@ -186,7 +187,9 @@ def is_for_keys(path: bytes) -> bool:
 
 def key_of(path: bytes) -> bytes:
     """Return the key in a path that `is_for_keys`."""
-    return path[_PREFIX_SIZE:] if path.startswith(PREFIX) else path[len(RAW_PREFIX) :]
+    if path.startswith(PREFIX):
+        return path[_PREFIX_SIZE:]
+    return path[len(RAW_PREFIX) :]
 
 
 def needs_body(request: Request) -> bool:
@@ -257,7 +260,8 @@ _ACTIONS_WITH_VALUE = frozenset(("set", "create", "update", "compareAndSwap"))
 def status_of(event: Event) -> int:
     """Return the status of a success response: 201 if a node was created, or else 200."""
     action = event.action
-    return 201 if action == CREATE or (action == SET and event.prev_node is None) else 200
+    is_created = action == CREATE or (action == SET and event.prev_node is None)
+    return 201 if is_created else 200
 
 
 def has_value(event: Event) -> bool:
@@ -267,4 +271,6 @@ def has_value(event: Event) -> bool:
 
 def body_of(event: Event, is_value_hidden: bool) -> bytes:
     """Return the body of a success response."""
-    return render_action(event) if is_value_hidden and has_value(event) else render_event(event)
+    if is_value_hidden and has_value(event):
+        return render_action(event)
+    return render_event(event)

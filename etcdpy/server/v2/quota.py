@@ -108,12 +108,13 @@ class Quota:
         """Compare usage with the quota, and log when writes become blocked or unblocked."""
         usage = self._tree.usage
         previous = self.exceeded
+        quotas = (
+            (Limit.QUOTA_KEYS, usage.keys, self.keys_max),
+            (Limit.QUOTA_BYTES, usage.size_bytes, self.bytes_max),
+        )
         self.exceeded = tuple(
             limit
-            for limit, used, used_max in (
-                (Limit.QUOTA_KEYS, usage.keys, self.keys_max),
-                (Limit.QUOTA_BYTES, usage.size_bytes, self.bytes_max),
-            )
+            for limit, used, used_max in quotas
             if used_max and _is_exceeded(used, used_max, is_over=limit in previous)
         )
         if bool(previous) == bool(self.exceeded):
@@ -143,4 +144,6 @@ def _is_exceeded(used: int, used_max: int, *, is_over: bool) -> bool:
     If the limit was already exceeded (`is_over`), it stays exceeded until usage falls to
     `RESUME_RATIO` of the limit.
     """
-    return used > used_max * RESUME_RATIO if is_over else used >= used_max
+    if is_over:
+        return used > used_max * RESUME_RATIO
+    return used >= used_max

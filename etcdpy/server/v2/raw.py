@@ -75,23 +75,28 @@ def parse(request: Request, headers: Mapping[str, str], now_ns: int) -> Plan:
         raise EtcdError(INVALID_FIELD, _NO_ETAGS)
     if method == "DELETE":
         params.read_conditions(request, values)
-    elif is_directory != (method == "POST"):
-        raise EtcdError(INVALID_FIELD, _PUT_DIRECTORY if is_directory else _POST_KEY)
-    elif request.body_error:
-        raise EtcdError(INVALID_FORM, request.body_error)
-    elif request.content_type.lower().startswith(b"multipart/form-data"):
-        raise EtcdError(INVALID_FORM, _MULTIPART)
-    elif request.content_type == form.FORM_TYPE and (field := _FIELD.search(b"&" + request.body)):
-        raise EtcdError(INVALID_FORM, _FIELD_IN_BODY % field[1])
     else:
+        if is_directory and method != "POST":
+            raise EtcdError(INVALID_FIELD, _PUT_DIRECTORY)
+        if not is_directory and method == "POST":
+            raise EtcdError(INVALID_FIELD, _POST_KEY)
+        if request.body_error:
+            raise EtcdError(INVALID_FORM, request.body_error)
+        if request.content_type.lower().startswith(b"multipart/form-data"):
+            raise EtcdError(INVALID_FORM, _MULTIPART)
+        if request.content_type == form.FORM_TYPE:
+            field = _FIELD.search(b"&" + request.body)
+            if field:
+                raise EtcdError(INVALID_FORM, _FIELD_IN_BODY % field[1])
         values[b"value"] = request.body
     parsed = params.convert(method, values)
     # A failed pipe sends no body, and neither does a client that has followed a 301.
     if method != "DELETE" and not (request.body or request.content_type or parsed.is_refresh):
         raise EtcdError(INVALID_FORM, _NO_BODY)
-    return WritePlan(
-        plans.command_of(method, path, parsed, now_ns), False, parsed.is_recursive, True
-    )
+    command = plans.command_of(method, path, parsed, now_ns)
+    is_value_hidden = False
+    is_raw = True
+    return WritePlan(command, is_value_hidden, parsed.is_recursive, is_raw)
 
 
 def _read_query(request: Request) -> dict[bytes, bytes]:
@@ -149,17 +154,19 @@ def render_new_key(node: NodeView) -> bytes:
 
 def render_rows(rows: Iterable[Row]) -> Iterator[bytes]:
     """Render a listing as a `NAME=VALUE` line for each key. Other rows yield an empty piece."""
-    name_at = 0
+    name_at = 0  # where the part of a key below the listed directory begins
     for shown, _ in rows:
-        key, value = (b"", None) if shown is None else (shown[0], shown[1])
+        key = b"" if shown is None else shown[0]
+        value = None if shown is None else shown[1]
         if value is None:
-            name_at = name_at or len(key) + 1  # the first row is the listed directory
+            if not name_at:  # the first row is the listed directory
+                name_at = len(key) + 1
             yield b""
+            continue
+        name = _escape(key[name_at:]).replace(b"=", b"\\0075")
+        if len(value) <= PIECE_BYTES:
+            yield b"%b=%b\n" % (name, _escape(value))
         else:
-            name = _escape(key[name_at:]).replace(b"=", b"\\0075")
-            if len(value) <= PIECE_BYTES:
-                yield b"%b=%b\n" % (name, _escape(value))
-                continue
             yield name + b"="
             for at in range(0, len(value), PIECE_BYTES):
                 yield _escape(value[at : at + PIECE_BYTES])

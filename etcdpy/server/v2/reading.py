@@ -49,7 +49,8 @@ class Reads:
                 raw.check_kind(plan, node, tree.index)
         except EtcdError as error:
             if plan.is_raw and plan.is_recursive and error.code == KEY_NOT_FOUND:
-                self._responses.respond_raw(200, b"", None, exchange, method)  # it has no keys
+                # A missing directory is listed as an empty one.
+                self._responses.respond_raw(200, b"", None, exchange, method)
             else:
                 self._responses.fail(error, exchange, method)
             return
@@ -60,9 +61,12 @@ class Reads:
         else:
             self._respond_file(node, exchange, method)
             return
-        if body is not None and plan.is_raw:
-            self._responses.respond_raw(200, body, None if node.is_dir else node, exchange, method)
-        elif body is not None:
+        if body is None:  # a task is sending the long listing
+            return
+        if plan.is_raw:
+            file = None if node.is_dir else node
+            self._responses.respond_raw(200, body, file, exchange, method)
+        else:
             self._responses.respond(200, tree.index, body, exchange, method)
 
     def _respond_file(self, file: NodeView, exchange: Exchange, method: str) -> None:

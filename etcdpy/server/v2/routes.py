@@ -69,8 +69,8 @@ class Routes:
     """A routing table of exact paths and of subtrees, which also match paths below their key.
 
     If `has_cors` is true, OPTIONS succeeds on every path, for CORS preflight requests. `missing`
-    has the responses for paths without a route: that of the first prefix that matches the path
-    with a slash appended.
+    maps prefixes to the responses for paths without a route. Such a path gets the response of the
+    first prefix that it starts with, once a slash is appended to it.
     """
 
     def __init__(
@@ -143,7 +143,8 @@ def respond_to_unclean(method: str, path: bytes, raw_query: bytes, has_body: boo
         # After etcd's 301, curl repeats a write without its value and its conditions. A DELETE
         # without a body loses nothing, and only a 307 would make Go and node-etcd repeat it.
         is_repeated = method in ("PUT", "POST") or (method == "DELETE" and has_body)
-        return Response(307 if is_repeated and plans.is_for_keys(cleaned) else 301, location)
+        status = 307 if is_repeated and plans.is_for_keys(cleaned) else 301
+        return Response(status, location)
     headers = b"Content-Type: text/html; charset=utf-8\r\n" + location
     if method == "HEAD":
         return Response(301, headers, is_length_hidden=True)

@@ -44,7 +44,8 @@ class Waits:
 
     def watch(self, plan: WatchPlan, exchange: Exchange) -> None:
         """Begin a long poll or a stream: register a watcher, whose events a `WatchFeed` sends."""
-        if exchange.is_done:  # the client left during its password check; nothing would unwatch
+        if exchange.is_done:
+            # The client left during its password check, so nothing would remove its watcher.
             return
         backend = self._backend
         responses = self._responses
@@ -136,7 +137,8 @@ class ChangeWait:
         metering = responses.metering
         self._usage = None if metering is None else metering.open_watch(exchange)
         self._timer = exchange.connection.server.loop.call_later(WAIT_S_MAX, self.wake)
-        watcher.owner = exchange.responder = self
+        watcher.owner = self
+        exchange.responder = self
 
     def _end(self, *, is_quorum: bool) -> None:
         exchange = self._exchange

@@ -36,14 +36,16 @@ class EventRenderer:
     """Caches the latest rendered events, so that each is rendered once for all its watchers."""
 
     def __init__(self) -> None:
-        self._bodies: dict[int, tuple[Event, bytes]] = {}  # by `id`, which the event keeps valid
+        # Keyed by the event's `id`. The event is kept too, so that its `id` cannot be reused.
+        self._bodies: dict[int, tuple[Event, bytes]] = {}
         self._size_bytes = 0
 
     def __call__(self, event: Event) -> bytes:
         """Return the event's JSON line."""
         known = self._bodies.get(id(event))
         if known is not None:
-            return known[1]
+            _, body = known
+            return body
         if self._size_bytes >= RENDERED_BYTES_MAX or len(self._bodies) >= 4 * PENDING_MAX:
             self._bodies = {}
             self._size_bytes = 0
@@ -59,7 +61,8 @@ class Backlog:
     def __init__(self, tree: Tree) -> None:
         self._tree = tree
         self._events: dict[Watcher, list[Event]] = {}  # the first pending events of each stream
-        self._use_counts: dict[int, int] = {}  # by the `id` of a value, which `_events` keeps valid
+        # Keyed by the `id` of a value, which cannot be reused while `_events` holds the value.
+        self._use_counts: dict[int, int] = {}
         self._size_bytes = 0
 
     def hold(self, watcher: Watcher) -> None:
@@ -103,9 +106,10 @@ class Backlog:
         for event in events:
             for value in values_of(event):
                 before = self._use_counts.pop(id(value), 0)
-                if before + change:
-                    self._use_counts[id(value)] = before + change
-                if not (before and before + change):
+                after = before + change
+                if after:
+                    self._use_counts[id(value)] = after
+                if before == 0 or after == 0:  # the value's first use begins, or its last one ends
                     self._size_bytes += change * len(value)
 
 
@@ -133,7 +137,8 @@ class ReplayQueue:
         due_s = perf_counter() + SLICE_S
         try:
             while self._feeds and perf_counter() < due_s:
-                self._feeds.popitem(last=False)[0].replay(self._tree)
+                feed, _ = self._feeds.popitem(last=False)
+                feed.replay(self._tree)
         finally:
             self._is_due = bool(self._feeds)
             if self._is_due:
@@ -183,7 +188,8 @@ class WatchFeed:
         self._usage = usage
         self._is_rendering = False  # later events wait for a large one
         self._is_paused = exchange.connection.is_writing_paused
-        self._may_skip_events = self._has_backlog = False
+        self._may_skip_events = False
+        self._has_backlog = False
         self._heartbeat: Heartbeat | None = None
 
     def start(self, headers: bytes, *, may_skip_events: bool = False, heartbeat_s: int = 0) -> None:
@@ -208,16 +214,19 @@ class WatchFeed:
         watcher = self.watcher
         if self._exchange.is_done:
             return
-        if not (self._is_paused or self._is_rendering) and (events := watcher.take_step()):
-            if self._has_backlog:
-                self._replays.backlog.release(watcher, len(events))
-            self._send(events)
+        if not self._is_paused and not self._is_rendering:
+            events = watcher.take_step()
+            if events:
+                if self._has_backlog:
+                    self._replays.backlog.release(watcher, len(events))
+                self._send(events)
         if not watcher.is_stream or watcher.owner is None:
             return
         self._has_backlog = watcher.pending_count > 0
         if self._has_backlog:
             self._replays.backlog.hold(watcher)
-        if (self._has_backlog or not watcher.is_registered) and not self._is_paused:
+        is_behind = self._has_backlog or not watcher.is_registered
+        if is_behind and not self._is_paused:
             self._replays.add(self)
 
     def replay(self, tree: Tree) -> None:

@@ -20,7 +20,10 @@ _WRITE_FAILED = "failed to write a response"
 
 
 class Write:
-    """One write, from `admit` to its response. A `write_queue.Write`, then a `ResultReceiver`."""
+    """One write, from `admit` to its response.
+
+    The write queue uses it as a `write_queue.Write`, and the applier then as a `ResultReceiver`.
+    """
 
     __slots__ = ("_exchange", "_plan", "_responses")
 

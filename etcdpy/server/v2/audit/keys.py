@@ -156,6 +156,5 @@ class _AuditedWrite:
         command = self._command
         if command.kind in _REMOVALS:
             return _key_field(b"delete", path, _RECURSIVE if command.is_recursive else b"")
-        return _key_field(
-            b"put", path, b"" if command.expiration_ns is None else b',"expires":true'
-        )
+        expires = b"" if command.expiration_ns is None else b',"expires":true'
+        return _key_field(b"put", path, expires)

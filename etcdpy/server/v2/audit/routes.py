@@ -76,20 +76,20 @@ class RouteAudit:
         if method in _READS and status < 400 and exchange.path != b"/new":
             return
         path = _path_of(exchange)
-        is_change = path == b"/new" if method in _READS else not path.startswith(_NO_CHANGES)
+        # The only read that changes anything is `/new`, which creates a discovery token.
+        is_change = (path == b"/new") if method in _READS else not path.startswith(_NO_CHANGES)
         if 400 <= status < 500:
             if status != 404 or method not in _READS:
                 self._record_rejection(exchange, path, status)
         elif status == 500 and body in _NOT_ATTEMPTED:
-            if self._log.admit_rejection(reason := reasons.UNAVAILABLE):
+            reason = reasons.UNAVAILABLE
+            if self._log.admit_rejection(reason):
                 start = self._describe(exchange, path, is_done=False)
                 self._log.add_rejection(reason, start + fields.rejected(reason, body))
         elif is_change and 200 <= status < 300:
-            added = (
-                _describe_member(body)
-                if status == 201 and _is_within(path, b"/v2/members")
-                else b""
-            )
+            added = b""
+            if status == 201 and _is_within(path, b"/v2/members"):
+                added = _describe_member(body)
             self._log.add_change(self._describe(exchange, path, is_done=True) + added + fields.OK)
         elif is_change and not 300 <= status < 400:
             self._record_unknown(exchange, path, status)
@@ -142,6 +142,7 @@ class RouteAudit:
                     target = b""
                 subject = b"" if method == "POST" else fields.optional_text(field, target)
                 return start + fields.operation(b"v2", operations[method]) + subject
+        # The path is cut before a user's name, which may be a password in the wrong place.
         before, users, _name = path.partition(b"/users/")
         operation = fields.operation(b"http", method.encode("utf-8", "replace"))
         return start + operation + fields.optional_text(b"path", before + users)

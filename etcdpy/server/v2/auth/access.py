@@ -194,9 +194,9 @@ class Authorizer:
             is_recursive = False
         for role in roles:
             permissions = self.store.find_permissions(role)
-            if permissions is not None and permissions.allow(
-                key, is_write=is_write, is_recursive=is_recursive
-            ):
+            if permissions is None:
+                continue
+            if permissions.allow(key, is_write=is_write, is_recursive=is_recursive):
                 return
         what = "unauthenticated user on resource" if user is None else f"user {user.name} on key"
         _log.warning("auth: invalid access for %s %s.", what, _shown(key))
@@ -210,11 +210,9 @@ class Authorizer:
         v3 = self.v3_root
         try:
             if self.store.is_enabled():
-                return (
-                    None
-                    if await self.is_root(caller, path)
-                    else _unauthorized(INSUFFICIENT_CREDENTIALS)
-                )
+                if await self.is_root(caller, path):
+                    return None
+                return _unauthorized(INSUFFICIENT_CREDENTIALS)
             if v3 is None or not v3.is_enabled():
                 return None
             if caller.authorization or caller.certificate_names:

@@ -59,7 +59,7 @@ class _Permissions:
 
     def value(self) -> Permissions:
         """Return the permissions."""
-        return Permissions(*(patterns.value() for patterns in self._lists.values()))
+        return Permissions(self._lists["read"].value(), self._lists["write"].value())
 
 
 def render_user(user: User) -> bytes:
@@ -95,7 +95,9 @@ def render_roles(roles: Iterable[Role]) -> bytes:
 def _shown_user(user: User, roles: Iterable[Role]) -> dict[str, Any]:
     shown: dict[str, Any] = {"user": user.name}
     listed = [_shown_role(role) for role in roles]
-    return {**shown, "roles": listed} if listed else shown
+    if listed:
+        shown["roles"] = listed
+    return shown
 
 
 def _shown_role(role: Role) -> dict[str, Any]:

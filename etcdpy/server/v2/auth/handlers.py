@@ -51,7 +51,8 @@ async def serve_roles(backend: Backend, exchange: Exchange) -> Response:
 
 
 async def _serve_named(backend: Backend, exchange: Exchange, work: _Work) -> Response:
-    pieces = exchange.path.rstrip(b"/").split(b"/")[4:]  # valid if empty or a single name
+    # What follows /v2/auth/users or /v2/auth/roles must be nothing, or a single name.
+    pieces = exchange.path.rstrip(b"/").split(b"/")[4:]
     if len(pieces) > 1:
         return wire.message(400, b'"Invalid path"')
     allowed = ITEM_ALLOWED if pieces else LIST_ALLOWED
@@ -66,10 +67,10 @@ async def _serve_named(backend: Backend, exchange: Exchange, work: _Work) -> Res
 async def serve_enable(backend: Backend, exchange: Exchange) -> Response:
     """Handle /v2/auth/enable. Any client may read the setting, but only root may change it."""
     is_read = exchange.head.method == "GET"
-    if not is_read and (
-        error := await backend.authorizer.authorize_admin_route(exchange.caller, exchange.path)
-    ):
-        return error
+    if not is_read:
+        rejection = await backend.authorizer.authorize_admin_route(exchange.caller, exchange.path)
+        if rejection:
+            return rejection
     return await _respond(backend, _switch(backend.authorizer, exchange))
 
 
@@ -103,8 +104,8 @@ async def _respond(backend: Backend, work: Awaitable[Response]) -> Response:
     except AuthError as error:
         return _error_response(error.status, f"auth: {error.message}", headers)
     except EtcdError as error:
-        # the user or role no longer exists
         if error.code not in (RAFT_INTERNAL, TOO_MANY_REQUESTS):
+            # Any other error means that the user or role no longer exists.
             return Response(404, JSON_TYPE + headers, render_error(error))
         internal_error_log.log_cause(error.cause.decode("utf-8", "replace"))
         return _error_response(500, "Internal Server Error", headers)

@@ -47,7 +47,9 @@ class Role(NamedTuple):
     @property
     def is_update(self) -> bool:
         """Whether this request updates a role rather than creating one."""
-        return not all(part is None or part.is_empty for part in (self.grant, self.revoke))
+        has_grant = self.grant is not None and not self.grant.is_empty
+        has_revoke = self.revoke is not None and not self.revoke.is_empty
+        return has_grant or has_revoke
 
 
 class User(NamedTuple):
@@ -82,7 +84,8 @@ def with_root_role(user: User) -> User:
     """Return the user with its effective roles: the user `root` always has the root role."""
     if user.name != ROOT or user.is_root:
         return user
-    return User(user.name, user.password, (*(user.roles or ()), ROOT), user.grant, user.revoke)
+    roles = user.roles or ()
+    return User(user.name, user.password, (*roles, ROOT), user.grant, user.revoke)
 
 
 # Updates. Names are sorted by code point, which is the same as UTF-8 byte order.
@@ -123,8 +126,8 @@ def merge_role(old: Role, requested: Role) -> Role:
         )
     if requested.revoke is not None:
         permissions = Permissions(
-            tuple(sorted(set(permissions.read or ()).difference(requested.revoke.read or ()))),
-            tuple(sorted(set(permissions.write or ()).difference(requested.revoke.write or ()))),
+            _revoked(permissions.read, requested.revoke.read),
+            _revoked(permissions.write, requested.revoke.write),
         )
     new = Role(old.name, permissions)
     if new == old:
@@ -138,6 +141,12 @@ def _granted(held: Names, requested: Names, verb: str) -> Names:
         if pattern in patterns:
             raise AuthError(409, f"Granting duplicate {verb} permission {pattern}")
         patterns.add(pattern)
+    return tuple(sorted(patterns))
+
+
+def _revoked(held: Names, requested: Names) -> Names:
+    patterns = set(held or ())
+    patterns.difference_update(requested or ())
     return tuple(sorted(patterns))
 
 
@@ -170,7 +179,9 @@ class Patterns:
         """
         if key.startswith(self._prefixes):
             return True
-        return key in self._keys and (not is_recursive or (key + b"/").startswith(self._prefixes))
+        if key not in self._keys:
+            return False
+        return not is_recursive or (key + b"/").startswith(self._prefixes)
 
 
 class RolePermissions:

@@ -98,7 +98,9 @@ class AuthStore:
     def peek_user_names(self) -> Collection[bytes]:
         """Return the names of all users, without counting a read or copying them."""
         directory = self._tree.find_node(USERS)
-        return () if directory is None else directory.children or ()
+        if directory is None:
+            return ()
+        return directory.children or ()
 
     def find_user(self, name: str) -> StoredUser | None:
         """Return a user, None if there is none of that name."""
@@ -159,7 +161,10 @@ class AuthStore:
         return StoredUser(name, file.modified_index, self._read_user(file.value))
 
     def _find(self, directory: bytes, name: str) -> Node | None:
-        path = (self._path_of if len(name) <= _NAME_KEPT_MAX else path_of)(directory, name)
+        if len(name) <= _NAME_KEPT_MAX:
+            path = self._path_of(directory, name)  # cached
+        else:
+            path = path_of(directory, name)
         return None if path is None else find_file(self._tree, path[1:].split(b"/"))
 
     def _names(self, directory: bytes) -> list[str]:
