@@ -23,10 +23,11 @@ def find_urls(view: View, asking: Collection[JoinRequest]) -> list[str]:
     if view.leader_id != view.own_id:
         return []
     known = {url for request in asking for url in request.peer_urls}
-    absent = (member for member in view.members if member.id not in view.connected)
-    return [
-        url for member in absent if known.isdisjoint(member.peer_urls) for url in member.peer_urls
-    ]
+    urls: list[str] = []
+    for member in view.members:
+        if member.id not in view.connected and known.isdisjoint(member.peer_urls):
+            urls.extend(member.peer_urls)
+    return urls
 
 
 async def poll(

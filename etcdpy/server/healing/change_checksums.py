@@ -23,7 +23,7 @@ WINDOW_ENTRIES: Final = 512
 WINDOWS_KEPT: Final = 256
 
 _NORMAL: Final = int(EntryKind.NORMAL)
-#: Founders and restores write these rows without the log, so equal states may spell them otherwise.
+#: Founders and restores write these keys without the log, so they may differ between equal states.
 _BOOKKEEPING: Final = (CLUSTER_ROOT, BACKUP_ROOT)
 
 
@@ -53,7 +53,10 @@ class ChangeChecksums:
             self._begin_window()
 
     def samples(self, applied: int | None) -> list[Sample]:
-        """Return those of the recent windows and of `applied`, which is None during an entry."""
+        """Return the samples of the recent windows, and one at the applied index.
+
+        `applied` is None while an entry is only partly applied.
+        """
         if applied is None or applied % WINDOW_ENTRIES == 0:
             return list(self._windows)
         return [*self._windows, self._sample(applied)]
@@ -66,12 +69,21 @@ class ChangeChecksums:
 
     def _sample(self, index: int) -> Sample:
         store = self._kv_machine.store
-        counts = (len(store.live), len(store.leases), len(store.alarms.active))
-        totals = (self._tree.index, store.revision, store.compacted, store.users.revision, *counts)
-        state = crc32(b"%d " * len(totals) % totals)
+        totals = (
+            self._tree.index,
+            store.revision,
+            store.compacted,
+            store.users.revision,
+            len(store.live),
+            len(store.leases),
+            len(store.alarms.active),
+        )
+        template = b"%d " * len(totals)
+        state = crc32(template % totals)
         if not self._is_whole or index != self._index or store.checksum is None:
             return Sample(index, state)
-        return Sample(index, state, store.checksum << 32 | self._sum_events(), self._log)
+        changes = (store.checksum << 32) | self._sum_events()  # v3 in the high half, v2 in the low
+        return Sample(index, state, changes, self._log)
 
     def _sum_events(self) -> int:
         """Return the checksum of the nodes that the open window's v2 events have written.
@@ -80,10 +92,12 @@ class ChangeChecksums:
         double the cost.
         """
         count = self._tree.index - self._tree_index
-        checksum = total = 0
-        for event in list(self._tree.history)[-count:] if count else ():
+        events = list(self._tree.history)[-count:] if count else []
+        checksum = 0
+        expirations_ns = 0
+        for event in events:
             node = event.node
             if not node.key.startswith(_BOOKKEEPING):
                 checksum = self._tree.history.add_to_checksum(event, checksum)
-                total += node.expiration_ns or 0
-        return int(crc32(b"%d" % total, checksum))
+                expirations_ns += node.expiration_ns or 0
+        return int(crc32(b"%d" % expirations_ns, checksum))

@@ -98,10 +98,8 @@ class ConsistencyChecker:
     async def start(self) -> None:
         """Run the initial corruption check, and start the others. Raises: FatalError."""
         self._keep_checksums(is_wanted=bool(self._replica.transport.peers))
-        for (
-            action,
-            detail,
-        ) in self._replica.initial.actions:  # not earlier, or the audit log lacks them
+        # The actions of start-up are recorded only now, because the audit log would miss them.
+        for action, detail in self._replica.initial.actions:
             self._journal.record(action, self._own_id, detail)
         if self._config.experimental_initial_corrupt_check and await self.compare_hashes():
             raise FatalError(f"{self._own_id:x} found data inconsistency with peers")
@@ -118,7 +116,10 @@ class ConsistencyChecker:
                 await task  # it must not outlast the directory's lock
 
     def is_diverged(self) -> bool:
-        """Return whether this member was told so, or the CORRUPT alarm may mean it."""
+        """Return whether the leader has found this member diverged, or a CORRUPT alarm may mean it.
+
+        An alarm for member 0 names no member, so it may mean any.
+        """
         named = {member_id for _, member_id in self._replica.kv_machine.store.alarms.find(CORRUPT)}
         return self._replica.transport.is_state_diverged or bool(named & {0, self._own_id})
 
@@ -132,7 +133,8 @@ class ConsistencyChecker:
         if is_wanted and INTERVAL_S:
             self._replica.applier.on_applied = self._checksums.note
         else:
-            self._replica.applier.on_applied = self._replica.kv_machine.store.checksum = None
+            self._replica.applier.on_applied = None
+            self._replica.kv_machine.store.checksum = None
 
     # The leader
 
@@ -141,7 +143,8 @@ class ConsistencyChecker:
         hash_interval_s = self._config.corruption_check_s
         hashed_s = loop.time()
         while True:
-            await sleep(min(filter(None, (INTERVAL_S, hash_interval_s))))
+            enabled_intervals_s = filter(None, (INTERVAL_S, hash_interval_s))
+            await sleep(min(enabled_intervals_s))
             self._keep_checksums(is_wanted=bool(self._replica.transport.peers))
             if loop.time() >= self._remind_at_s:
                 self._withhold_state()
@@ -149,7 +152,8 @@ class ConsistencyChecker:
                 self._differing_since_s = None
                 continue
             hashes: list[Mismatch] = []
-            if 0 < hash_interval_s <= loop.time() - hashed_s and self._backend.supports_v3_alarms:
+            is_hash_due = 0 < hash_interval_s <= loop.time() - hashed_s
+            if is_hash_due and self._backend.supports_v3_alarms:
                 hashes = await self.compare_hashes()
                 hashed_s = loop.time()
             if hashes or self._replica.applier.applied != self._agreed_index:
@@ -168,9 +172,10 @@ class ConsistencyChecker:
             self._respond(finding, reports, is_from_hashes=bool(hashes))
             return
         self._differing_since_s = None
-        last = {own[-1].index if own else 0 for own in samples.values()}
-        if len(last) == 1 and len(reports) > len(self._replica.transport.peers):
-            self._agreed_index = last.pop()
+        last_indexes = {own[-1].index if own else 0 for own in samples.values()}
+        have_all_reported = len(reports) > len(self._replica.transport.peers)
+        if len(last_indexes) == 1 and have_all_reported:
+            self._agreed_index = last_indexes.pop()
 
     async def _collect_reports(self) -> dict[int, Report]:
         transport = self._replica.transport
@@ -179,9 +184,10 @@ class ConsistencyChecker:
             return {}
         self._reports = {self._own_id: self._make_report()}
         members = [peer.member_id for peer in transport.peers if not peer.is_unknown]
-        self._awaited = {
-            member_id for member_id in members if transport.send_service_message(member_id, query)
-        }
+        self._awaited = set()
+        for member_id in members:
+            if transport.send_service_message(member_id, query):
+                self._awaited.add(member_id)
         self._has_reports.clear()
         with suppress(TimeoutError):
             async with asyncio.timeout(REPORT_TIMEOUT_S if self._awaited else 0):
@@ -193,19 +199,15 @@ class ConsistencyChecker:
         now_s = running_loop().time()
         if self._differing_since_s is None:
             self._differing_since_s = now_s
-        self._rebuilds = [rebuild for rebuild in self._rebuilds if now_s - rebuild[1] < _DAY_S]
-        rebuilt = [member_id for member_id, _ in self._rebuilds]
-        # Among different releases, the minority may be the one without the bug.
-        can_rebuild = all(report.release == __version__ for report in reports.values()) and all(
-            suspect in reports
-            and reports[suspect].repairs_itself
-            and rebuilt.count(suspect) < REBUILDS_MAX
-            for suspect in finding.suspects
-        )
+        self._rebuilds = [
+            (member_id, ordered_s)
+            for member_id, ordered_s in self._rebuilds
+            if now_s - ordered_s < _DAY_S
+        ]
         given = Circumstances(
             self._config.repairs_itself,
             is_from_hashes,
-            can_rebuild,
+            can_rebuild=self._can_rebuild(finding, reports),
             has_alarm=bool(self._replica.kv_machine.store.alarms.find(CORRUPT)),
             is_overdue=now_s - self._differing_since_s >= UNDECIDED_S,
         )
@@ -224,6 +226,19 @@ class ConsistencyChecker:
                 self._accept_notice()
             elif reports[member_id].release == __version__:  # each round repeats it
                 self._replica.transport.send_service_message(member_id, protocol.encode(Notice()))
+
+    def _can_rebuild(self, finding: Finding, reports: dict[int, Report]) -> bool:
+        """Return whether the releases, and each suspect's flags and past rebuilds, allow it."""
+        # Among different releases, the minority may be the one without the bug.
+        if any(report.release != __version__ for report in reports.values()):
+            return False
+        rebuilt_ids = [member_id for member_id, _ in self._rebuilds]
+        for suspect in finding.suspects:
+            if suspect not in reports or not reports[suspect].repairs_itself:
+                return False
+            if rebuilt_ids.count(suspect) >= REBUILDS_MAX:
+                return False
+        return True
 
     def _report(self, finding: Finding) -> None:
         if self._config.repairs_itself:
@@ -271,9 +286,8 @@ class ConsistencyChecker:
         elif sender != self._replica.status.leader_id or self._stopping is not None:
             return
         elif isinstance(message, Query):
-            self._replica.transport.send_service_message(
-                sender, protocol.encode(self._make_report())
-            )
+            report = self._make_report()
+            self._replica.transport.send_service_message(sender, protocol.encode(report))
         elif isinstance(message, Notice):
             self._accept_notice()
         elif self._config.repairs_itself:

@@ -33,8 +33,14 @@ class KnownStores(NamedTuple):
 
     @classmethod
     def of(cls, view: View, met: Mapping[int, bytes], lost: Collection[str]) -> "KnownStores":
-        """`met` are the stores of this member's peers, and `lost` those that a recovery gave up."""
-        bound = {**met, **{member_id: store for member_id, store in view.stores.items() if store}}
+        """Classify the stores that this member knows.
+
+        `met` has the stores of the peers that it has met, and `lost` those that a recovery gave up.
+        """
+        bound = dict(met)
+        for member_id, store in view.stores.items():
+            if store:
+                bound[member_id] = store
         continued = set()
         others = set(lost)
         for member_id, store in bound.items():
@@ -44,7 +50,13 @@ class KnownStores(NamedTuple):
                 others.add(label_of(store))
         vacant_ids = {member_id for member_id in view.stores if member_id not in bound}
         urls = frozenset(url for member in view.members for url in member.peer_urls)
-        return cls(continued - others, others, vacant_ids, others - {*lost}, urls)
+        return cls(
+            continued=continued - others,
+            others=others,
+            vacant_ids=vacant_ids,
+            removed=others.difference(lost),
+            peer_urls=urls,
+        )
 
     def review(
         self, request: JoinRequest, outcome: JoinResponse | Decision
@@ -57,7 +69,12 @@ class KnownStores(NamedTuple):
         # A damaged log hides the member ID. An operator may have added the machine again.
         if store in self.removed and self.peer_urls.isdisjoint(request.peer_urls):
             return JoinResponse(Verdict.REJECTED, "an operator has removed this store's member")
-        is_known = store is None or store in self.continued or {store, ""} & {*self.others}
+        is_known = (
+            store is None
+            or store in self.continued
+            or store in self.others
+            or "" in self.others  # a store with an unknown label may be this one
+        )
         if not is_known and (isinstance(outcome, Decision) or outcome.member_id in self.vacant_ids):
             return JoinResponse(Verdict.WAIT, _UNKNOWN_STORE, is_final=True)
         if isinstance(outcome, Decision):

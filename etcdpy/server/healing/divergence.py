@@ -70,19 +70,33 @@ def find_mismatches(samples: Mapping[int, Iterable[Sample]]) -> list[Mismatch]:
     for member_id, own in samples.items():
         for sample in own:
             by_index.setdefault(sample.index, {})[member_id] = sample
-    differing = (
-        at_index for _, at_index in sorted(by_index.items()) if len({*at_index.values()}) > 1
-    )
-    return [mismatch for mismatch in map(_compare, differing) if len(mismatch.groups) > 1]
+    mismatches = []
+    for _, at_index in sorted(by_index.items()):
+        if len(set(at_index.values())) == 1:
+            continue
+        mismatch = _compare(at_index)
+        if len(mismatch.groups) > 1:
+            mismatches.append(mismatch)
+    return mismatches
 
 
 def _compare(samples: Mapping[int, Sample]) -> Mismatch:
+    """Group the members by their state, and then by their changes as far as those are known."""
+    states = {member_id: sample.state for member_id, sample in samples.items()}
     groups: list[frozenset[int]] = []
-    for group in group_equal({member_id: sample.state for member_id, sample in samples.items()}):
-        changes = {member_id: samples[member_id].changes for member_id in group}
-        split = group_equal({key: value for key, value in changes.items() if value is not None})
-        groups += split if len(split) > 1 else [group]
-    return Mismatch(tuple(groups), len({sample.log for sample in samples.values()} - {None}) <= 1)
+    for group in group_equal(states):
+        changes = {
+            member_id: samples[member_id].changes
+            for member_id in group
+            if samples[member_id].changes is not None
+        }
+        subgroups = group_equal(changes)
+        if len(subgroups) > 1:
+            groups.extend(subgroups)
+        else:
+            groups.append(group)
+    logs = {sample.log for sample in samples.values() if sample.log is not None}
+    return Mismatch(tuple(groups), logs_agree=len(logs) <= 1)
 
 
 def find_diverged(mismatches: Sequence[Mismatch], voters: Collection[int]) -> Finding:
@@ -104,7 +118,9 @@ def find_diverged(mismatches: Sequence[Mismatch], voters: Collection[int]) -> Fi
     is_split = False
     for mismatch in mismatches:
         others = [group for group in mismatch.groups if not group & trusted]
-        is_split = is_split or len(mismatch.groups) - len(others) > 1
+        trusted_group_count = len(mismatch.groups) - len(others)
+        if trusted_group_count > 1:  # the trusted members differ among themselves
+            is_split = True
         if any(map(is_majority, mismatch.groups)):
             suspects.update(*others)
     if is_split or not is_majority(trusted):

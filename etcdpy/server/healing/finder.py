@@ -57,7 +57,7 @@ class Finder:
         lost = [peer for peer in self._transport.peers if peer.is_lost and not peer.is_unknown]
         if not lost:
             return
-        # Their own URLs are dialled anyway, and need a question only if another member is there.
+        # The lost peers' own URLs are dialled anyway. Ask there only if another member responded.
         urls = {url for url in self._urls if any(may_try(url, peer.urls) for peer in lost)}
         urls.difference_update(url for peer in lost for url in peer.urls)
         urls.update(url for peer in lost for url in peer.mismatched_urls)
@@ -75,22 +75,18 @@ class Finder:
     async def _identify(self, url: str) -> None:
         """Pass on each result at once, because another URL may take until its timeout."""
         transport = self._transport
-        member_id = next(
-            (peer.member_id for peer in transport.peers if peer.connected_url == url), 0
-        )
-        member_id = member_id or await transport.dialer.identify(
-            url, transport.limits.dial_timeout_s
-        )
-        occupants = {
-            other_url: occupant_id
-            for other_url, occupant_id in self._occupants.items()
-            if other_url != url
-        }
+        member_id = 0
+        for peer in transport.peers:
+            if peer.connected_url == url:
+                member_id = peer.member_id
+                break
+        if not member_id:
+            member_id = await transport.dialer.identify(url, transport.limits.dial_timeout_s)
+        occupants = dict(self._occupants)
+        occupants.pop(url, None)
         # A member that this one has not heard of may have replaced a peer. Dial it, as etcd would.
-        if member_id in (
-            transport.identity.member_id,
-            *(peer.member_id for peer in transport.peers),
-        ):
+        peer_ids = [peer.member_id for peer in transport.peers]
+        if member_id == transport.identity.member_id or member_id in peer_ids:
             occupants[url] = member_id
         self._occupants = occupants
         for peer in transport.peers:

@@ -127,10 +127,9 @@ class Healer:
         view = self._observe()
         waits = self._planner.explain(view)
         if not self.is_enabled:
-            idle = [
-                member.id for member in view.members if member.is_learner and member.id in waits
-            ]
-            waits |= dict.fromkeys(idle, "the leader runs without --auto-repair")
+            for member in view.members:
+                if member.is_learner and member.id in waits:
+                    waits[member.id] = "the leader runs without --auto-repair"
         return waits
 
     def tick(self) -> None:
@@ -157,24 +156,35 @@ class Healer:
 
     async def _poll_absent_members(self) -> None:
         client = self._replica.transport.dialer.client
+
+        def find_urls() -> list[str]:
+            view = self._observe()
+            requests = [joiner.request for joiner in self.joiners]
+            return absent_members.find_urls(view, requests)
+
+        consent = join_rules.Consent(may_replace=True, may_add=False, is_trusted=False)
         await absent_members.poll(
-            lambda: absent_members.find_urls(
-                self._observe(), [joiner.request for joiner in self.joiners]
-            ),
+            find_urls,
             lambda url: fetch_response(client, url, self._credentials, None),
-            partial(self._respond, consent=join_rules.Consent(True, False, False)),
+            partial(self._respond, consent=consent),
         )
 
     def _report_standby(self) -> None:
-        replica = self._replica
-        listed = stored_membership.list_members(replica.tree) if replica.status.is_learner else []
-        is_managed = any(member.id == replica.member_id and member.is_managed for member in listed)
-        if is_managed and 0 < stored_membership.cluster_size(replica.tree) <= len(
-            replica.status.conf.voters
-        ):
-            replica.condition.report("seat", _STANDBY)
+        if self._is_standby():
+            self._replica.condition.report("seat", _STANDBY)
         else:
-            replica.condition.clear("seat")
+            self._replica.condition.clear("seat")
+
+    def _is_standby(self) -> bool:
+        """Return whether this member is a managed learner in a cluster that has all its voters."""
+        replica = self._replica
+        if not replica.status.is_learner:
+            return False
+        listed = stored_membership.list_members(replica.tree)
+        if not any(member.id == replica.member_id and member.is_managed for member in listed):
+            return False
+        size = stored_membership.cluster_size(replica.tree)
+        return 0 < size <= len(replica.status.conf.voters)
 
     async def stop(self) -> None:
         """Stop waiting for a change. It may still be committed."""
@@ -193,7 +203,9 @@ class Healer:
         if incoming.request is not None:
             config = self._config
             consent = join_rules.Consent(
-                config.repairs_itself, bool(config.join), incoming.is_trusted
+                may_replace=config.repairs_itself,
+                may_add=bool(config.join),
+                is_trusted=incoming.is_trusted,
             )
             response = await self._respond(incoming.request, consent)
             self._remember(incoming.request, response)
@@ -211,9 +223,8 @@ class Healer:
         def decide() -> JoinResponse | Decision:
             view = self._observe()
             founders = self._founders()
-            if self._admission is AdmissionState.CONTESTED or (
-                self._admission is AdmissionState.WAITING and not founders
-            ):
+            is_unadmitted = self._admission is AdmissionState.WAITING and not founders
+            if is_unadmitted or self._admission is AdmissionState.CONTESTED:
                 reason = f"member {view.own_id:x} is not admitted itself, and its /readyz says why"
                 return JoinResponse(Verdict.WAIT, reason)
             outcome = join_rules.respond(request, view, self._planner, consent, founders)
@@ -256,8 +267,9 @@ class Healer:
             response = await fetch_response(client, url, self._credentials, None)
         except PeerError as error:
             return f"the leader cannot reach it at {url}: {error}; {_URL_REMEDY}"
-        is_there = join_rules.is_joiner(request, response)
-        return "" if is_there else f"the leader finds another process at {url}; {_URL_REMEDY}"
+        if not join_rules.is_joiner(request, response):
+            return f"the leader finds another process at {url}; {_URL_REMEDY}"
+        return ""
 
     def _remember(self, request: JoinRequest, response: JoinResponse) -> None:
         url = request.peer_urls[0]
@@ -316,6 +328,8 @@ class Healer:
         transport = self._replica.transport
         identity = transport.identity
         listed = stored_membership.list_members(tree)
+        connected = {member.id for member in listed if transport.is_active(member.id)}
+        connected.add(identity.member_id)
         view = View(
             own_id=identity.member_id,
             cluster_id=identity.cluster_id,
@@ -328,10 +342,7 @@ class Healer:
             removals=stored_membership.removals(tree),
             size=stored_membership.cluster_size(tree),
             stores={member.id: transport.bindings.expected(member.id) for member in listed},
-            connected={
-                identity.member_id,
-                *(member.id for member in listed if transport.is_active(member.id)),
-            },
+            connected=connected,
             match={member_id: progress.match for member_id, progress in status.progress.items()},
             now_s=running_loop().time(),
             unix_s=self._replica.clock.now_ns() // 1_000_000_000,

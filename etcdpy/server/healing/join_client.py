@@ -79,13 +79,14 @@ async def read_incoming(exchange: Exchange, credentials: Credentials) -> Incomin
         is_post = exchange.head.method == "POST"
         request = JoinRequest.decode(_unmask(credentials.token, body)) if is_post else None
     except (BodyError, PeerError) as error:
-        text = (
-            error.cause if isinstance(error, BodyError) else str(error).encode("ascii", "replace")
-        )
+        if isinstance(error, BodyError):
+            text = error.cause
+        else:
+            text = str(error).encode("ascii", "replace")
         exchange.respond(wire.text(400, text + b"\n"))
         return None
     transport = exchange.connection.find_transport()
-    address = transport and transport.get_extra_info("peername")
+    address = transport.get_extra_info("peername") if transport else None
     is_verified = credentials.verifies_certificates and exchange.connection.info.is_tls
     is_trusted = bool(credentials.token) or is_verified or is_local(address)
     return Incoming(body, request, is_trusted)
@@ -130,11 +131,12 @@ async def fetch_response(
     try:
         body = await ask(method="POST", sent=_mask(token, sent))
     except _BadRequestError:
-        if (await ask(method="GET", sent=nonce)).startswith(_MASKED):  # also checks its token
+        # A GET checks the server's token, and shows whether the server knows masked bodies.
+        probed = await ask(method="GET", sent=nonce)
+        if probed.startswith(_MASKED):
             raise
-        body = await ask(
-            method="POST", sent=sent
-        )  # the server has the token, and is an older release
+        # The server has the token, but runs an older release.
+        body = await ask(method="POST", sent=sent)
     return JoinResponse.decode(_unmask(token, body))
 
 
@@ -155,8 +157,12 @@ async def _fetch_body(
         raise PeerError(describe_request_error(error)) from error
     if response.status != 200:
         text = body[:200].decode("ascii", "replace").strip()
-        kind = {400: _BadRequestError, 404: NoJoinRouteError}.get(response.status, PeerError)
-        raise kind(f"it responded {response.status} {go_value(text)}")
+        problem = f"it responded {response.status} {go_value(text)}"
+        if response.status == 400:
+            raise _BadRequestError(problem)
+        if response.status == 404:
+            raise NoJoinRouteError(problem)
+        raise PeerError(problem)
     if token and not is_proven(response.headers.get(PROOF, ""), token, body, sent):
         raise PeerError(f"it {NO_TOKEN}")
     return body
@@ -176,9 +182,13 @@ def _unmask(token: bytes, body: bytes) -> bytes:
 
 
 def _toggle_masks(token: bytes, body: bytes) -> bytes:
-    def toggle(found: re.Match[bytes]) -> bytes:
-        mask = int.from_bytes(hmac.digest(token, b"mask " + found[1], "sha256")[:8], "big")
-        return b"%b%016x" % (found[1], int(found[2], 16) ^ mask)
+    """XOR the secret half of each store ID with a mask. A second call undoes the first."""
+
+    def toggle(match: re.Match[bytes]) -> bytes:
+        public_part, secret_half = match.groups()
+        digest = hmac.digest(token, b"mask " + public_part, "sha256")
+        mask = int.from_bytes(digest[:8], "big")
+        return b"%b%016x" % (public_part, int(secret_half, 16) ^ mask)
 
     return _STORE_ID.sub(toggle, body)
 

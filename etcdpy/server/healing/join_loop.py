@@ -125,15 +125,18 @@ class JoinLoop:
             return _OLDER_RELEASE  # it is being founded, which this member takes part in as usual
         if request.loss is Loss.REMOVED and request.cluster_id == cluster.id:
             return JoinResponse(Verdict.REJECTED, "only an operator can have removed this member")
-        own = next(
-            (member for member in members if {*member.peer_urls} & {*request.peer_urls}), None
-        )
+        own_urls = set(request.peer_urls)
+        own = next((member for member in members if own_urls.intersection(member.peer_urls)), None)
         is_empty = request.loss in (Loss.NEW, Loss.EMPTY)
         if own is None or own.name or own.id == request.former_id or not is_empty:
             return JoinResponse(Verdict.WAIT, _OLDER_RELEASE, members=members)
         # An operator has added this member. Admission rejects it if the list was stale.
         return JoinResponse(
-            Verdict.ACCEPTED, "", False, own.id, cluster.id, members, cluster.has_v2_quota
+            Verdict.ACCEPTED,
+            member_id=own.id,
+            cluster_id=cluster.id,
+            members=members,
+            has_v2_quota=cluster.has_v2_quota,
         )
 
     def _on_peer(self, urls: tuple[str, ...]) -> None:
@@ -147,7 +150,8 @@ class JoinLoop:
         response = JoinResponse(Verdict.JOINER, request=self._joiner.request)
         if self._joiner.request.seeds and incoming.request and not incoming.is_trusted:
             response = JoinResponse(Verdict.WAIT, UNTRUSTED, is_final=True)
-        if not (incoming.request or self._is_asking):  # the leader would act on the request
+        # A leader that fetched this joiner's request would act on it, so withhold it until `run`.
+        if not incoming.request and not self._is_asking:
             response = JoinResponse(Verdict.WAIT, "it is not ready to join; its /readyz says why")
         send_response(exchange, incoming, response, self._credentials)
 
@@ -167,7 +171,9 @@ async def expand(url: str) -> dict[str, str]:
     host, port = host_port(url)
     addresses = await resolve(host)
     # A host with both kinds of address often listens on IPv4 only.
-    addresses = [ip for ip in addresses if ":" not in ip] or addresses
+    ipv4_addresses = [ip for ip in addresses if ":" not in ip]
+    if ipv4_addresses:
+        addresses = ipv4_addresses
     scheme = url.partition("://")[0]
     escaped = (ip.replace("%", "%25") for ip in addresses)  # before an IPv6 zone
     return {f"{scheme}://{join_host_port(ip, port)}": host for ip in escaped}

@@ -103,7 +103,7 @@ class JoinResponse(NamedTuple):
     def encode(self) -> bytes:
         """Return the response body."""
         members = [[member.id, member.peer_urls] for member in self.members]
-        request = self.request and _request_fields(self.request)
+        request = _request_fields(self.request) if self.request else None
         return json.dumps(self._asdict() | {"members": members, "request": request}).encode()
 
     @classmethod
@@ -202,4 +202,5 @@ def _text(value: object) -> str:
 def _urls(values: object, *, is_for_clients: bool = False) -> tuple[str, ...]:
     if type(values) is not list or len(values) > URLS_MAX:
         raise ValueError("expected a list of URLs")
-    return (parse_client_urls if is_for_clients else parse_urls)(map(_text, values))
+    parse = parse_client_urls if is_for_clients else parse_urls
+    return parse(map(_text, values))

@@ -81,20 +81,29 @@ def respond(
     for member in view.members:
         if member.is_managed and view.stores[member.id] == request.store_id:
             return response(Verdict.ACCEPTED, member_id=member.id)
-    old = next((member for member in members if {*member.peer_urls} & {*request.peer_urls}), None)
+    joiner_urls = set(request.peer_urls)
+    old = next((member for member in members if joiner_urls.intersection(member.peer_urls)), None)
     if founders:
         is_founder = old is not None and request.loss is Loss.NEW
         verdict = Verdict.FOUND if is_founder else Verdict.WAIT
         return response(verdict, _explain_founding(founders, view), old.id if old else 0)
     if old is not None and request.level >= view.level and _is_unclaimed(old, request, view):
         return response(Verdict.ACCEPTED, member_id=old.id)
-    copy = _find_original(request, view, planner) if old is None else ""
-    outcome = (copy or _find_obstacle(request, view, planner)) or (
-        _add(request, view, consent)
-        if old is None
-        else _replace(request, old, view, consent, planner.limits_repairs)
-    )
+    outcome = _decide_change(request, old, view, planner, consent)
     return outcome if isinstance(outcome, Decision) else response(Verdict.WAIT, outcome)
+
+
+def _decide_change(
+    request: JoinRequest, old: Member | None, view: View, planner: Planner, consent: Consent
+) -> Decision | str:
+    """Return the change that adds the joiner or lets it replace `old`, or why it must wait."""
+    if old is None and (suspicion := _find_original(request, view, planner)):
+        return suspicion
+    if obstacle := _find_obstacle(request, view, planner):
+        return obstacle
+    if old is None:
+        return _add(request, view, consent)
+    return _replace(request, old, view, consent, planner.limits_repairs)
 
 
 def unless_conflicting(outcome: JoinResponse | Decision, evidence: str) -> JoinResponse | Decision:
@@ -102,7 +111,8 @@ def unless_conflicting(outcome: JoinResponse | Decision, evidence: str) -> JoinR
 
     A removed member is turned away before Raft can compare its log.
     """
-    if not (evidence and (isinstance(outcome, Decision) or outcome.verdict is Verdict.ACCEPTED)):
+    takes_joiner = isinstance(outcome, Decision) or outcome.verdict is Verdict.ACCEPTED
+    if not (evidence and takes_joiner):
         return outcome
     reason = (
         f"the leader has compared this member's log with its own: {evidence}; the member may"
@@ -112,9 +122,9 @@ def unless_conflicting(outcome: JoinResponse | Decision, evidence: str) -> JoinR
     return JoinResponse(Verdict.WAIT, reason, is_final=True)
 
 
-def is_joiner(request: JoinRequest, found: JoinResponse) -> bool:
-    """Return whether the process that has sent `found` is the one that made `request`."""
-    return found.request is not None and found.request.store_id == request.store_id
+def is_joiner(request: JoinRequest, response: JoinResponse) -> bool:
+    """Return whether the process that has sent `response` is the one that made `request`."""
+    return response.request is not None and response.request.store_id == request.store_id
 
 
 def is_confirmed(dialled: Decision, current: Decision) -> bool:
@@ -122,12 +132,9 @@ def is_confirmed(dialled: Decision, current: Decision) -> bool:
 
     Otherwise a slow dial could make a joiner that has died replace the one that came after it.
     """
-    dialled_change = dialled.change
-    current_change = current.change
-    return (dialled_change.replaces, peer_urls_of(dialled_change)) == (
-        current_change.replaces,
-        peer_urls_of(current_change),
-    )
+    replaces_same_member = dialled.change.replaces == current.change.replaces
+    has_same_urls = peer_urls_of(dialled.change) == peer_urls_of(current.change)
+    return replaces_same_member and has_same_urls
 
 
 def _explain_founding(founders: Sequence[Member], view: View) -> str:
@@ -145,8 +152,9 @@ def _is_unclaimed(member: Member, request: JoinRequest, view: View) -> bool:
     """
     if member.name or view.stores[member.id] or member.id == request.former_id:
         return False
-    has_no_say = not view.leader_id or bool(find_level_obstacle(view))  # it may be an older one
-    return view.is_current or (has_no_say and request.loss in (Loss.NEW, Loss.EMPTY))
+    # Below the feature level of self-healing, the leader may run a release that cannot respond.
+    may_lack_leader = not view.leader_id or bool(find_level_obstacle(view))
+    return view.is_current or (may_lack_leader and request.loss in (Loss.NEW, Loss.EMPTY))
 
 
 def _find_original(request: JoinRequest, view: View, planner: Planner) -> str:
@@ -191,8 +199,9 @@ def _find_obstacle(request: JoinRequest, view: View, planner: Planner) -> str:
             f"the leader has not removed member {request.former_id:x}; if that lasts, stop this"
             f" member, {SAVE_FIRST} empty its data directory"
         )
-    obstacle = planner.find_obstacle(view)
-    return obstacle and f"{obstacle}; {STALL_REMEDY}"
+    if obstacle := planner.find_obstacle(view):
+        return f"{obstacle}; {STALL_REMEDY}"
+    return ""
 
 
 def _find_quorum_obstacle(view: View, planner: Planner) -> str:
@@ -241,7 +250,8 @@ def _replace(
             f"{describe(old)} has this peer URL and is still connected; stop the other process, or"
             " correct --initial-advertise-peer-urls"
         )
-    if any(member.id == request.former_id != old.id for member in view.members):
+    is_former_listed = any(member.id == request.former_id for member in view.members)
+    if is_former_listed and request.former_id != old.id:
         return (
             f"{describe(old)} has this peer URL, but the data directory belongs to member"
             f" {request.former_id:x}; correct the URL, or remove one of the two members"
@@ -250,7 +260,7 @@ def _replace(
         # The tool that added it decides about its promotion, and knows it by its ID.
         return f"{describe(old)} is a learner that was added by hand; remove it and add it again"
     repairs = tuple(at_s for at_s in old.repairs if abs(view.unix_s - at_s) < REPAIRS_PERIOD_S)
-    # A learner that has stored nothing stands for a repair that was interrupted and is counted.
+    # Replacing a learner that has stored nothing resumes a repair that was already counted.
     if not old.is_learner or view.match.get(old.id, 0):
         if is_limited and len(repairs) >= REPAIRS_MAX:
             return (
@@ -270,8 +280,15 @@ def _replace(
 def _learner(
     request: JoinRequest, view: View, peer_urls: tuple[str, ...], repairs: tuple[int, ...] = ()
 ) -> Member:
-    member_id = _new_id(request, view)
-    return Member(member_id, peer_urls, request.name, request.client_urls, True, True, repairs)
+    return Member(
+        _new_id(request, view),
+        peer_urls,
+        request.name,
+        request.client_urls,
+        is_learner=True,
+        is_managed=True,
+        repairs=repairs,
+    )
 
 
 def _new_id(request: JoinRequest, view: View) -> int:

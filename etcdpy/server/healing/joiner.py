@@ -92,21 +92,14 @@ class Joiner:
         received = [
             response for response in responses.values() if isinstance(response, JoinResponse)
         ]
-        received.sort(
-            key=lambda response: not response.is_continued
-        )  # not every member has met an old store
+        # Not every member has met the old stores, so prefer one that vouches for their writes.
+        received.sort(key=lambda response: not response.is_continued)
         for verdict in (Verdict.REJECTED, Verdict.ACCEPTED):
-            if chosen := next(
-                (response for response in received if response.verdict is verdict), None
-            ):
+            if chosen := _find_verdict(received, verdict):
                 return chosen
-        if waits := [response for response in received if response.verdict is Verdict.WAIT]:
-            self.learn(url for wait in waits for member in wait.members for url in member.peer_urls)
-            if any(wait.cluster_id for wait in waits):
-                self._rule_out_founding()
-            best = max(waits, key=lambda wait: wait.is_final)
-            # The leader may be among those that reject the request.
-            return best if best.is_final else _blame_token(responses) or best
+        waits = [response for response in received if response.verdict is Verdict.WAIT]
+        if waits:
+            return self._choose_wait(waits, responses)
         joiners = {
             response.request.store_id: response.request
             for response in received
@@ -115,14 +108,26 @@ class Joiner:
         for joiner in (self.request, *joiners.values()):
             if joiner.loss is not Loss.NEW:
                 self._rule_out_founding()
-                return _blame_token(responses) or self._decide_after_loss(joiner, responses, now_s)
+                token_wait = _blame_token(responses)
+                return token_wait or self._decide_after_loss(joiner, responses, now_s)
         if not self.request.seeds:
             return self._delay_bootstrap(responses)
-        if founding := next(
-            (response for response in received if response.verdict is Verdict.FOUND), None
-        ):
+        if founding := _find_verdict(received, Verdict.FOUND):
             return self._follow(founding, responses)
         return self._found(responses, list(joiners.values()), now_s)
+
+    def _choose_wait(self, waits: list[JoinResponse], responses: Responses) -> JoinResponse:
+        """Learn what the members that say to wait know, and return the most useful reason."""
+        for wait in waits:
+            for member in wait.members:
+                self.learn(member.peer_urls)
+        if any(wait.cluster_id for wait in waits):
+            self._rule_out_founding()
+        for wait in waits:
+            if wait.is_final:
+                return wait
+        # The leader may be among those that reject the token.
+        return _blame_token(responses) or waits[0]
 
     def _delay_bootstrap(self, responses: Responses) -> JoinResponse | None:
         """Return the reason to wait if a bootstrap would fail and a peer is silent."""
@@ -159,7 +164,8 @@ class Joiner:
             founder.peer_urls[0] for founder in founding.members if founder.id != founding.member_id
         ]
         self.learn(others)  # DNS may omit them
-        if silent := _select_silent({url: responses.get(url, "not asked yet") for url in others}):
+        from_founders = {url: responses.get(url, "not asked yet") for url in others}
+        if silent := _select_silent(from_founders):
             return _wait_for_founders(silent)
         return founding
 
@@ -190,25 +196,34 @@ class Joiner:
         return JoinResponse(Verdict.FOUND, member_id=founders[0].id, members=tuple(founders))
 
 
+def _find_verdict(received: list[JoinResponse], verdict: Verdict) -> JoinResponse | None:
+    """Return the first response with this verdict, if any."""
+    for response in received:
+        if response.verdict is verdict:
+            return response
+    return None
+
+
 def _find_obstacle(own: JoinRequest, joiners: list[JoinRequest]) -> str:
     """Return why `own` must not found a cluster with the sorted `joiners`, or ""."""
     for other in joiners:
         if (other.seeds, other.size) != (own.seeds, own.size):
             return f"{other.name} has another --join or --cluster-size; give all the same values"
     urls = [url for joiner in joiners for url in joiner.peer_urls]
-    if len(urls) != len({*urls}):
+    if len(urls) != len(set(urls)):
         return "two members have the same --initial-advertise-peer-urls; give each its own"
     # A single URL that no member advertises is a DNS name, which may not list them all yet.
-    is_listed = len(own.seeds) > 1 or {*own.seeds} <= {*urls}
-    if len(joiners) < (1 if is_listed else own.size):
+    is_listed = len(own.seeds) > 1 or set(own.seeds) <= set(urls)
+    needed_count = 1 if is_listed else own.size
+    if len(joiners) < needed_count:
         return (
             f"founding a cluster needs {own.size} members, and {len(joiners)} were found; start the"
             " others, and check that the name in --join resolves to all of them"
         )
     candidates = tuple(joiner.peer_urls[0] for joiner in joiners)
-    if names := {
-        joiner.name: None for joiner in (*joiners, own) if joiner.candidates != candidates
-    }:
+    disagreeing = [joiner for joiner in (*joiners, own) if joiner.candidates != candidates]
+    if disagreeing:
+        names = dict.fromkeys(joiner.name for joiner in disagreeing)  # each name once, in order
         return (
             f"the members have not all found each other yet; it waits for {', '.join(names)};"
             f" {_DISAGREEMENT_REMEDY}"
@@ -239,15 +254,12 @@ def _explain_loss(former: JoinRequest, responses: Responses) -> JoinResponse:
 
 def list_joiners(responses: Responses) -> list[JoinRequest]:
     """Return the processes that have responded, or none unless a joiner is at every URL."""
-    requests = [
-        response.request if isinstance(response, JoinResponse) else None
-        for response in responses.values()
-    ]
-    return (
-        [*{request.store_id: request for request in requests if request}.values()]
-        if all(requests)
-        else []
-    )
+    joiners: dict[bytes, JoinRequest] = {}  # by store, because one process can have several URLs
+    for response in responses.values():
+        if not isinstance(response, JoinResponse) or response.request is None:
+            return []
+        joiners[response.request.store_id] = response.request
+    return list(joiners.values())
 
 
 def _wait(reason: str) -> JoinResponse:

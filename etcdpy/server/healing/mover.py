@@ -36,7 +36,8 @@ def next_address(recorded: Address, flag: tuple[str, ...], own: Member) -> Addre
     """Return what to record. A move is due if the result has `moving_from`."""
     has_changed = recorded.flag not in ((), flag)
     is_due = has_changed or recorded.moving_from == own.peer_urls or own.is_displaced
-    return Address(flag, own.peer_urls if is_due and own.peer_urls != flag else ())
+    moving_from = own.peer_urls if is_due and own.peer_urls != flag else ()
+    return Address(flag, moving_from)
 
 
 class Mover:
@@ -60,7 +61,8 @@ class Mover:
         urls = config.initial_advertise_peer_urls
         bindings = transport.bindings
         # Operators often drop the `initial` flags after the first start. That is not a move.
-        self._flag = transport.dialer.own_urls = () if urls == (DEFAULT_PEER_URL,) else urls
+        self._flag = () if urls == (DEFAULT_PEER_URL,) else urls
+        transport.dialer.own_urls = self._flag
         if bindings.records.admission is AdmissionState.WAITING:  # the admission saves it
             bindings.records = bindings.records._replace(address=Address(urls))
 
@@ -130,10 +132,11 @@ class Mover:
             if reached_id != own.id
         }
         for other in self._cluster.members:
-            if other.id != own.id and (contested := astray.intersection(other.peer_urls)):
+            contested = astray.intersection(other.peer_urls)
+            if contested and other.id != own.id:
                 url = min(contested)
                 return f"{url} belongs to {describe(other)}, and does not lead to this member"
-        # A typing error, or the plain URL that an unset flag gets with a listener on 0.0.0.0.
+        # The flag may have a typing error, or be unset while the member listens on 0.0.0.0.
         if own.id not in reached_ids:
             return "it cannot reach itself there; if its peers can, use 'etcdctl member update'"
         return ""

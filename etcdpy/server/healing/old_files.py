@@ -110,16 +110,19 @@ class OldFiles:
         """Return why the cluster may lack a write of the old stores, or "". Raises: FatalError."""
         files = self._files
         layout = self._layout
-        if is_any_lost(
-            self._replica.tree, await to_thread(set_aside.read_store_ids, files, layout)
-        ):
+        tree = self._replica.tree
+        store_ids = await to_thread(set_aside.read_store_ids, files, layout)
+        if is_any_lost(tree, store_ids):
             await to_thread(set_aside.keep_set_aside, files, layout)
             return "a recovery has given it up"
         for number in await to_thread(set_aside.list_stores, files, layout):
             if not number.isdigit():
                 return f"no repair has created {number}"
             old_store = await to_thread(_read_store, files, layout, number)
-            if old_store is not None and (doubt := self._compare(*old_store)):
+            if old_store is None:
+                continue
+            old_log, old_starts = old_store
+            if doubt := self._compare(old_log, old_starts):
                 return f"in {number}, {doubt}"
         return ""
 
@@ -151,14 +154,13 @@ def _read_store(
     """Return a store's log and its term starts, or None if it has no data. Raises: FatalError."""
     directories = set_aside.directories_of(layout, number)
     with fatal_on_os_error("read", set_aside.root_of(layout)):
-        segments, snapshots, versions = (
-            set_aside.list_files(files, directories, pattern)
-            for pattern in (names.SEGMENT, names.SNAPSHOT_FILE, names.VERSION_FILE)
-        )
+        segments = set_aside.list_files(files, directories, names.SEGMENT)
+        snapshots = set_aside.list_files(files, directories, names.SNAPSHOT_FILE)
+        versions = set_aside.list_files(files, directories, names.VERSION_FILE)
     if not (segments or snapshots or versions):
         return None
     old = ReadableLog(files, segments, snapshots)
-    starts = [*old.starts.values()]
+    starts = list(old.starts.values())
     for path in snapshots:
         with suppress(FatalError, ContentError, *DECODE_ERRORS):
             restorer = term_rows.TermsRestorer()

@@ -22,7 +22,8 @@ class OtherClusters:
         self._config = config
         self._transport = transport
         self._found: dict[str, tuple[int, int]] = {}  # the cluster ID and member ID at each URL
-        # Those found twice in a row. One that was just added or removed is no other cluster.
+        # The URLs at which the same foreign member responded twice in a row. Once is not enough,
+        # because a member that was just added or removed looks foreign too.
         self._confirmed: dict[str, tuple[int, int]] = {}
 
     async def run(self) -> None:
@@ -32,37 +33,40 @@ class OtherClusters:
             await sleep(INTERVAL_S)
             before = foreign
             urls = await self._list_urls()
-            self._found = dict(zip(urls, await asyncio.gather(*map(self._ask, urls)), strict=True))
+            identities = await asyncio.gather(*map(self._ask, urls))
+            self._found = dict(zip(urls, identities, strict=True))
             foreign = {url: ids for url, ids in self._found.items() if self._is_foreign(*ids)}
             self._confirmed = {url: ids for url, ids in foreign.items() if before.get(url) == ids}
 
     def find_problems(self) -> Iterator[Problem]:
         """Yield a problem for each address that belongs to another cluster."""
         own = self._transport.identity
-        urls = sorted([*own.peer_urls[:1], *(peer.urls[0] for peer in self._transport.peers)])
+        peer_urls = [peer.urls[0] for peer in self._transport.peers]
+        cluster_urls = sorted([*own.peer_urls[:1], *peer_urls])
         for url, (cluster_id, _) in self._confirmed.items():
+            listed = ", ".join(member_url for member_url in cluster_urls if member_url != url)
             cause = (
                 f"{url} in --join belongs to another cluster ({cluster_id:x}) than"
-                f" {', '.join(own_url for own_url in urls if own_url != url)} ({own.cluster_id:x})"
+                f" {listed} ({own.cluster_id:x})"
             )
             yield Problem(Name.SPLIT, cause, SPLIT_REMEDY, CRITICAL)
 
     async def _list_urls(self) -> list[str]:
-        urls = {*self._config.join} - {*self._config.initial_advertise_peer_urls}
-        if len(self._config.join) == 1 and urls and not self._config.join[0].startswith("unix"):
+        seeds = self._config.join
+        urls = set(seeds) - set(self._config.initial_advertise_peer_urls)
+        if len(seeds) == 1 and urls and not seeds[0].startswith("unix"):
+            name_url = urls.pop()
             with suppress(OSError):  # the name may not resolve yet
-                urls = {
-                    pin_address(*url_and_name)
-                    for url_and_name in (await expand(urls.pop())).items()
-                }
+                names = await expand(name_url)
+                urls = {pin_address(url, name) for url, name in names.items()}
         return sorted(urls - {peer.connected_url for peer in self._transport.peers})
 
     async def _ask(self, url: str) -> tuple[int, int]:
         transport = self._transport
-        known = self._found.get(url, (0, 0))
-        is_connected = known[1] == transport.identity.member_id or transport.is_active(known[1])
-        if is_connected and not self._is_foreign(*known):
-            return known  # the URL is another name of that member
+        cluster_id, member_id = self._found.get(url, (0, 0))
+        is_connected = member_id == transport.identity.member_id or transport.is_active(member_id)
+        if is_connected and not self._is_foreign(cluster_id, member_id):
+            return cluster_id, member_id  # the URL is another name of that member
         return await transport.dialer.probe(url, transport.limits.dial_timeout_s)
 
     def _is_foreign(self, cluster_id: int, member_id: int) -> bool:

@@ -71,9 +71,12 @@ class View(NamedTuple):
             for learner in _managed_learners(self)
             if learner.repairs and not learner.was_standby
         ]
-        # An earlier one may have lost its seat to a standby.
+        # The most recent repair comes first: an earlier one may have lost its seat to a standby.
         holders.sort(key=lambda learner: -learner.repairs[-1])
-        return holders[: max(0, self.size - len(self.voters))] if self.size else holders
+        if not self.size:
+            return holders
+        vacant_count = max(0, self.size - len(self.voters))
+        return holders[:vacant_count]
 
     def decide(self, action: Action, change: ConfChange, detail: str) -> "Decision":
         """Return the decision for a change that must take effect only in this situation."""
@@ -121,21 +124,30 @@ class Planner:
         if conf != self._conf:
             self._conf = conf
             self._changed_index = view.commit
-        commits = self._commits
         now_s = view.now_s
-        commits.append((now_s, view.commit))
-        while len(commits) > 1 and commits[1][0] <= now_s - LAG_S:
-            commits.popleft()
+        lagged_commit = self._record_commit(view.commit, now_s)
         ids = [member.id for member in view.members]
         self._observe_silence(view, ids)
         self._keeps_up_since_s = {
             member_id: self._keeps_up_since_s.get(member_id, now_s)
             for member_id in ids
-            if member_id in view.connected and view.match.get(member_id, 0) >= commits[0][1]
+            if member_id in view.connected and view.match.get(member_id, 0) >= lagged_commit
         }
 
+    def _record_commit(self, commit: int, now_s: float) -> int:
+        """Record the commit index. Return the one of `LAG_S` ago, or else the oldest known."""
+        commits = self._commits
+        commits.append((now_s, commit))
+        while len(commits) > 1:
+            second_oldest_s, _ = commits[1]
+            if second_oldest_s > now_s - LAG_S:
+                break
+            commits.popleft()
+        _, lagged_commit = commits[0]
+        return lagged_commit
+
     def _observe_silence(self, view: View, ids: list[int]) -> None:
-        """A member that connects or stores anything starts afresh."""
+        """Time each member's silence, which restarts when it connects or stores anything."""
         last = max(view.commit, view.match.get(view.own_id, 0))
         progress = {
             member_id: view.match.get(member_id, 0) if member_id in view.connected else -1
@@ -206,13 +218,15 @@ class Planner:
             best = max(due, key=lambda learner: self._kept_up_s(learner, view))
             change = change_to_add(replace(best, is_learner=False))
             return view.decide(Action.PROMOTE, change, f"promoted {describe(best)} to a voter")
-        for voter in voters if ready and len(voters) == view.size else ():
-            if self.stays_away(voter, view):
-                return self._evict(voter, view, f"standby {describe(ready[0])} can take over")
-        for standby in learners if 0 < view.size < len(voters) + len(learners) else ():
-            is_away = self.stays_away(standby, view)
-            if is_away and self._silent_s(standby, view) >= EVICT_STANDBY_AFTER_S:
-                return self._evict(standby, view, "it is only a standby")
+        if ready and len(voters) == view.size:
+            for voter in voters:
+                if self.stays_away(voter, view):
+                    return self._evict(voter, view, f"standby {describe(ready[0])} can take over")
+        if 0 < view.size < len(voters) + len(learners):
+            for standby in learners:
+                is_away = self.stays_away(standby, view)
+                if is_away and self._silent_s(standby, view) >= EVICT_STANDBY_AFTER_S:
+                    return self._evict(standby, view, "it is only a standby")
         return None
 
     def explain(self, view: View) -> dict[int, str]:

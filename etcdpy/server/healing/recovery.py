@@ -155,7 +155,8 @@ class Surveyor:
         for member in members:
             if member.id != start.member_id:
                 responses.setdefault(member.id, "it has only just been added")
-        count = status.last_index - max(0, status.applied - recovery_rules.SETTLING_ENTRIES)
+        settled_index = max(0, status.applied - recovery_rules.SETTLING_ENTRIES)
+        count = status.last_index - settled_index
         has_change = recovery_rules.may_hold_change(status.newest_entries(count), count)
         stores = {member.id: label_of(start.bindings.expected(member.id)) for member in members}
         own = self._describe_self()
@@ -164,13 +165,16 @@ class Surveyor:
     async def _ask(self, member: Member) -> Survivor | str:
         # Without a quorum, a member cannot register its new address.
         reached = [
-            peer.connected_url for peer in self._transport.peers if peer.member_id == member.id
+            peer.connected_url
+            for peer in self._transport.peers
+            if peer.member_id == member.id and peer.connected_url
         ]
-        urls = dict.fromkeys((*filter(None, reached), *member.peer_urls))
+        urls = dict.fromkeys((*reached, *member.peer_urls))
         responses = await asyncio.gather(*map(self._fetch, urls))
-        return next(
-            (response for response in responses if isinstance(response, Survivor)), responses[0]
-        )
+        for response in responses:
+            if isinstance(response, Survivor):
+                return response
+        return responses[0]
 
     async def _fetch(self, url: str) -> Survivor | str:
         try:

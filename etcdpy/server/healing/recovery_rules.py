@@ -52,8 +52,9 @@ class Survivor(NamedTuple):
             survivor = cls(*(fields[name] for name in cls._fields))
         except (ValueError, TypeError, LookupError, ArithmeticError, RecursionError) as error:
             raise PeerError(f"invalid survey response: {error!s:.200}") from error
-        if [*map(type, survivor)] != [*map(type, cls())]:
-            raise PeerError("invalid survey response: a field has the wrong type")
+        for field, default in zip(survivor, cls(), strict=True):
+            if type(field) is not type(default):
+                raise PeerError("invalid survey response: a field has the wrong type")
         return survivor
 
 
@@ -77,7 +78,10 @@ class Plan(NamedTuple):
 
 
 def may_hold_change(newest: Sequence[Entry], count: int) -> bool:
-    """Return whether the last `count` entries may change the membership. `newest` remain."""
+    """Return whether the last `count` entries may change the membership.
+
+    `newest` has those of them that are still in the log. Any other may have been a change.
+    """
     return len(newest) < count or any(
         entry.kind == EntryKind.CONF_CHANGE and entry.term > _FOUNDING_TERM for entry in newest
     )
@@ -91,14 +95,16 @@ def decide(survey: Survey) -> Plan | str:
     witnesses = {survivor.member_id for survivor in survivors if _is_sound(survivor)}
     if obstacle := _find_running_cluster(survey) or _find_own_defect(own):
         return obstacle
-    if (count := len(voters & witnesses)) >= majority(len(voters)):
+    count = len(voters & witnesses)
+    if count >= majority(len(voters)):
         return (
             f"{count} of {len(voters)} voters respond, which is a quorum; if they elect no leader,"
             " check their logs and the network between them"
         )
     responded = {responder.member_id for responder in (own, *_responders(survey))}
     for survivor in survivors:
-        if hidden := sorted({*survivor.connected} - responded):
+        hidden = sorted(set(survivor.connected) - responded)
+        if hidden:
             return (
                 f"member {hidden[0]:x} is connected to {survivor.name} but does not say how recent"
                 " its log is; upgrade it or stop it, or try again if it has only just failed"
@@ -113,36 +119,38 @@ def decide(survey: Survey) -> Plan | str:
         or own.is_withdrawn
     )
     alive = {survivor.member_id for survivor in survivors}
-    # A member that has never started has neither a store nor a name.
-    doubtful = [member for member in survey.members if member.id not in {own.member_id, *witnesses}]
-    stores = [
-        survey.stores[member.id] for member in doubtful if member.name or survey.stores[member.id]
-    ]
-    return Plan(
-        tuple(sorted(_name_of(member) for member in survey.members if member.id not in alive)),
-        may_lose_writes,
-        tuple(stores) if may_lose_writes else (),
-    )
+    lost = sorted(_name_of(member) for member in survey.members if member.id not in alive)
+    stores = []
+    for member in survey.members:
+        if member.id == own.member_id or member.id in witnesses:
+            continue
+        store = survey.stores[member.id]
+        if member.name or store:  # a member that has never started has neither
+            stores.append(store)
+    return Plan(tuple(lost), may_lose_writes, tuple(stores) if may_lose_writes else ())
 
 
 def _responders(survey: Survey) -> list[Survivor]:
-    responders = (
-        response for response in survey.responses.values() if isinstance(response, Survivor)
-    )
-    return [responder for responder in responders if responder.cluster_id == survey.own.cluster_id]
+    """Return the other members of this cluster that have described themselves."""
+    return [
+        response
+        for response in survey.responses.values()
+        if isinstance(response, Survivor) and response.cluster_id == survey.own.cluster_id
+    ]
 
 
-def _has_other_store(survey: Survey, one: Survivor) -> bool:
-    return survey.stores.get(one.member_id, "") not in ("", one.store_id)
+def _has_other_store(survey: Survey, responder: Survivor) -> bool:
+    bound_store = survey.stores.get(responder.member_id, "")
+    return bound_store not in ("", responder.store_id)
 
 
 def _find_survivors(survey: Survey) -> list[Survivor]:
     """Return this member, followed by the others that run with their data."""
-    others = _responders(survey)
-    return [
-        survey.own,
-        *(other for other in others if other.has_data and not _has_other_store(survey, other)),
-    ]
+    survivors = [survey.own]
+    for responder in _responders(survey):
+        if responder.has_data and not _has_other_store(survey, responder):
+            survivors.append(responder)
+    return survivors
 
 
 def _find_running_cluster(survey: Survey) -> str:
@@ -172,12 +180,18 @@ def _find_own_defect(own: Survivor) -> str:
     return ""
 
 
-def _is_sound(one: Survivor) -> bool:
-    return not (one.is_withdrawn or one.is_diverged)
+def _is_sound(survivor: Survivor) -> bool:
+    return not (survivor.is_withdrawn or survivor.is_diverged)
 
 
-def _rank(one: Survivor) -> tuple[bool, bool, int, int]:
-    return not one.is_diverged, not one.is_withdrawn, one.last_term, one.last_index
+def _rank(survivor: Survivor) -> tuple[bool, bool, int, int]:
+    """Return a key that is greatest for the best member to recover on."""
+    return (
+        not survivor.is_diverged,
+        not survivor.is_withdrawn,
+        survivor.last_term,
+        survivor.last_index,
+    )
 
 
 def _name_of(member: Member) -> str:

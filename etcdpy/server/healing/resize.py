@@ -60,10 +60,8 @@ class Resize(AsyncMethod):
         listed = backend.members()
         own_id = backend.member_id
         active_for_s = backend.reconfiguration.active_for_s
-        connected = {
-            own_id,
-            *(member.id for member in listed if active_for_s(member.id) is not None),
-        }
+        connected = {member.id for member in listed if active_for_s(member.id) is not None}
+        connected.add(own_id)
         named = [member for member in listed if f"{member.id:x}" in request.remove]
         if self._level.current < SELF_HEALING:
             obstacle = (

@@ -118,19 +118,19 @@ class Scrubber:
     async def _run_pass(self, position: ScrubPosition) -> ScrubPosition:
         """Run the rest of a pass, and return the position after it."""
         began_bytes = self.stats.read_bytes
-        (completed_s, first, below) = position
+        completed_s, first_stage, below = position
         finders = {
             Stage.VERSIONS: self._list_versions,
             Stage.SNAPSHOTS: self._list_snapshots,
             Stage.SEGMENTS: self._list_segments,
         }
         for stage in Stage:
-            while stage >= max(first, Stage.VERSIONS):
-                targets = [
-                    target
-                    for target in await finders[stage]()
-                    if below is None or target.place < below
-                ]
+            if stage is Stage.IDLE or stage < first_stage:
+                continue
+            while True:
+                targets = await finders[stage]()
+                if below is not None:
+                    targets = [target for target in targets if target.place < below]
                 if not targets:
                     below = None
                     break
@@ -193,7 +193,8 @@ class Scrubber:
 
     async def _scrub_versions(self, file: VersionFile) -> None:
         """Raises: FatalError."""
-        hold = self._directory.hold(file.number)  # a rewrite drops the file's own
+        # A rewrite drops the file's own hold, so this one keeps it on disk during the check.
+        hold = self._directory.hold(file.number)
         check = self._checker.check_versions(self._directory.path, _state_of(file))
         try:
             with closing(check):
@@ -279,18 +280,20 @@ class Scrubber:
             return []
         return [snapshot for snapshot in listing.snapshots if not snapshot.is_received]
 
-    async def _scrub_snapshot(self, found: SnapshotInfo) -> None:
+    async def _scrub_snapshot(self, snapshot: SnapshotInfo) -> None:
         """Raises: FatalError."""
         snapshots = self._storage.snapshots
-        damage = await self._find_damage(
-            self._checker.check_snapshot(found.path, snapshots.store_id)
-        )
-        if damage is None or found not in (own := await self._find_snapshots()):  # it was purged
+        check = self._checker.check_snapshot(snapshot.path, snapshots.store_id)
+        damage = await self._find_damage(check)
+        if damage is None:
             return
-        if own.index(found) < SNAPSHOTS_KEPT:
+        own = await self._find_snapshots()
+        if snapshot not in own:  # it was purged during the check
+            return
+        if own.index(snapshot) < SNAPSHOTS_KEPT:
             await self._renew(damage)
         with suppress(FatalError):  # the new snapshots may have displaced it
-            await to_thread(snapshots.set_aside, found)
+            await to_thread(snapshots.set_aside, snapshot)
         self._directory.repairs[RepairKind.SNAPSHOT] += 1
         self._record(f"repaired {damage}; newer snapshots have replaced it")
 

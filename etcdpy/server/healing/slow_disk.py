@@ -46,18 +46,20 @@ class SlowDiskMonitor:
         now_s = self._loop.time()
         is_leader = status.leader_id == own_id
         voters = status.conf.voters
-        if (latency_ns := self._sample()) is not None:
+        latency_ns = self._sample()
+        if latency_ns is not None:
             self._rule.add_sample(own_id, latency_ns, now_s)
             if not is_leader and self._level.has(SELF_HEALING):
                 message = _PREFIX + latency_ns.to_bytes(8)
                 self._transport.send_service_message(status.leader_id, message)
-        connected = [
-            voter_id for voter_id in voters if is_leader and self._transport.is_active(voter_id)
-        ]
-        # A transfer holds back all proposals until its target has caught up.
-        followers = [
-            voter_id for voter_id in connected if status.progress[voter_id].match >= self._commit
-        ]
+        followers = []
+        if is_leader:
+            for voter_id in voters:
+                if not self._transport.is_active(voter_id):
+                    continue
+                # A transfer holds back all proposals until its target has caught up.
+                if status.progress[voter_id].match >= self._commit:
+                    followers.append(voter_id)
         self._commit = status.commit
         transfer_count = status.counters.transfers_seen
         term = status.term if is_leader else 0
@@ -89,5 +91,6 @@ class SlowDiskMonitor:
             self._journal.withhold(Action.TRANSFER, f"{reason}; run 'etcdctl move-leader {to:x}'")
 
     def _on_message(self, sender: int, message: bytes) -> None:
-        latency_ns = int.from_bytes(message[len(_PREFIX) :][:8])
+        payload = message[len(_PREFIX) :]
+        latency_ns = int.from_bytes(payload[:8])
         self._rule.add_sample(sender, latency_ns, self._loop.time())

@@ -63,9 +63,9 @@ class SlowDiskRule:
             self._term = view.led_term
             self._slow_since_s = None
         self._samples = {
-            member_id: sample
-            for member_id, sample in self._samples.items()
-            if now_s - sample[1] <= SAMPLE_EXPIRY_S
+            member_id: (latency_ns, sampled_s)
+            for member_id, (latency_ns, sampled_s) in self._samples.items()
+            if now_s - sampled_s <= SAMPLE_EXPIRY_S
         }
         transfer = self._find_faster(view) if view.led_term else None
         if transfer is None:
@@ -81,7 +81,7 @@ class SlowDiskRule:
 
     def _find_faster(self, view: View) -> Transfer | None:
         """Return the fastest follower, if the much faster ones form a quorum by themselves."""
-        latencies = {member_id: sample[0] for member_id, sample in self._samples.items()}
+        latencies = {member_id: latency_ns for member_id, (latency_ns, _) in self._samples.items()}
         own_ns = latencies.get(view.own_id, 0)
         faster = [
             member_id

@@ -176,13 +176,13 @@ class StateFetcher:
         """Raise NoDonorError if a round's `errors` leave no reason to try again."""
         causes = {error.cause for error in errors if isinstance(error, PeerConnectionError)}
         is_refused = bool(causes & _LASTING) and Cause.NOT_ADMITTED not in causes
-        if not (is_refused and waited_s >= LISTEN_S) and (
-            self._is_patient or waited_s < PATIENCE_S
-        ):
+        is_hopeless = is_refused and waited_s >= LISTEN_S
+        has_timed_out = not self._is_patient and waited_s >= PATIENCE_S
+        if not (is_hopeless or has_timed_out):
             return
         for error in errors:
             if isinstance(error, _ConflictError):  # this also rules out an automatic replacement
-                quarantine = Quarantine(False, str(error))
+                quarantine = Quarantine(is_rolled_back=False, evidence=str(error))
                 write_quarantine(self._data_dir, quarantine)
                 raise NoDonorError(describe(quarantine))
         raise NoDonorError(reasons)

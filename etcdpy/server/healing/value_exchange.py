@@ -82,8 +82,16 @@ class _Query:
         outcomes = self.outcomes
         detail = ", ".join(f"{member_id:x} {outcome}" for member_id, outcome in outcomes.items())
         finals = [outcome in _FINAL for outcome in outcomes.values()]
-        answer = PeerAnswer(None, detail, all(finals), any(finals), _COMPACTED in outcomes.values())
-        self.answer = answer if outcomes else NO_PEERS
+        if outcomes:
+            self.answer = PeerAnswer(
+                None,
+                detail,
+                is_final=all(finals),
+                is_denied=any(finals),
+                is_compacted=_COMPACTED in outcomes.values(),
+            )
+        else:
+            self.answer = NO_PEERS
         if _SILENT not in outcomes.values():
             self.done.set()
 
@@ -159,10 +167,13 @@ class ValueExchange:
         for peer in self._transport.peers:
             if peer.is_unknown:
                 continue
-            outcome = _TOO_OLD if peer.level else _UNREACHABLE
             if peer.level >= SELF_HEALING:
                 is_sent = self._send(peer.member_id, Kind.QUERY, query.number, revision, key)
                 outcome = _SILENT if is_sent else _NOT_READY
+            elif peer.level:
+                outcome = _TOO_OLD
+            else:
+                outcome = _UNREACHABLE
             query.outcomes[peer.member_id] = outcome
         query.summarize()
 
@@ -180,9 +191,11 @@ class ValueExchange:
     def tick(self) -> None:
         """Ask again for the unreadable versions, if that is due or more likely to succeed now."""
         count = len(self._runner.directory.unreadable)
-        if self._retries.is_running or not (count or self._tried[0]):
+        tried_count, _ = self._tried
+        if self._retries.is_running or not (count or tried_count):
             return
-        situation = count, [peer.member_id for peer in self._transport.peers if peer.level]
+        active_ids = [peer.member_id for peer in self._transport.peers if peer.level]
+        situation = (count, active_ids)
         if situation != self._tried:
             self._tried = situation
             self._pause_s = 0.0
@@ -218,7 +231,8 @@ class ValueExchange:
             reply(engine.load(new_reference(serial)))
             return
         for file in engine.files:
-            if (position := file.find(serial)) >= 0:
+            position = file.find(serial)
+            if position >= 0:
                 self._served_count += 1
                 hold = self._runner.directory.hold(file.number)
                 self._server.submit(self._read, file.record_at(position), hold, reply)

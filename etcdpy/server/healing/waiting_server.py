@@ -81,7 +81,8 @@ class WaitingServer(Server):
         waiting = self._waiting
         reason = waiting.condition.refusal
         if not self._is_for_peers:
-            if (response := _maybe_respond_to_client(path, reason)) is None:
+            response = _maybe_respond_to_client(path, reason)
+            if response is None:
                 send_away(exchange, reason)
             else:
                 exchange.respond(response._replace(is_closing=True))
