@@ -188,7 +188,8 @@ class Admitter:
                 return
             failure = min(self._certificate_failures.values(), default="")
             reason = blame_certificate(self._explain_wait(), failure)
-            reason = _MISMATCHED if self._mismatched and not self._reports else reason
+            if self._mismatched and not self._reports:
+                reason = _MISMATCHED
             self._condition.report("admission", reason)
             if delay_s < limits.backoff_max_s <= 2 * delay_s:
                 senders = " ".join(f"{sender:x}" for sender in sorted(self._reports))
@@ -292,7 +293,7 @@ class Admitter:
     def _note_foreign_dial(self, sender: int) -> bool:
         """Record a dial that has proven no token, and return whether its sender persists."""
         now_s = running_loop().time()
-        (low_s, high_s) = PERSISTENCE_S
+        low_s, high_s = PERSISTENCE_S
         self._foreign_s = {
             member_id: first_s
             for member_id, first_s in self._foreign_s.items()

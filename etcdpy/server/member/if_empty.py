@@ -94,7 +94,8 @@ class BackupGuard:
             for response in received
         )
         self._must_restore = False
-        if is_founding or (decision is not None and 0 < new_count == len(responses)):
+        are_all_new = 0 < new_count == len(responses)
+        if is_founding or (decision is not None and are_all_new):
             if obstacle := self._find_obstacle(decision):
                 return JoinResponse(Verdict.WAIT, obstacle)
             self._must_restore = is_founding and self._has_timeline

@@ -117,7 +117,8 @@ class LeftBehindMonitor:
         applied = replica.status.applied
         before = self._own_applied
         self._own_applied = applied
-        is_behind = is_cut_off or is_outdated or before == applied < self._peers_applied
+        is_stuck = applied == before and applied < self._peers_applied
+        is_behind = is_cut_off or is_outdated or is_stuck
         self._behind_s = self._behind_s + INTERVAL_S if is_behind else 0.0
         refusal = _REFUSAL + condition.current.text
         cannot_renew = (is_cut_off and not replica.status.is_probed) or is_outdated
@@ -149,18 +150,18 @@ class LeftBehindMonitor:
     def _note_stranger(self) -> None:
         """Note a dial by an unknown member of this cluster that expects another member here."""
         transport = self._replica.transport
-        dial, transport.last_misaddressed = transport.last_misaddressed, None
-        if (
-            dial
-            and dial.peer_urls
-            and all(member.id != dial.sender for member in self._cluster.members)
-        ):
-            now_s = self._loop.time()
-            url = dial.peer_urls[0]
-            # Keep to one of several, so that the reason does not change with every dial.
-            if url == self._stranger_url or now_s - self._stranger_s >= DIAL_LASTS_S / 2:
-                self._stranger_url = url
-                self._stranger_s = now_s
+        dial = transport.last_misaddressed
+        transport.last_misaddressed = None
+        if not dial or not dial.peer_urls:
+            return
+        if any(member.id == dial.sender for member in self._cluster.members):
+            return
+        now_s = self._loop.time()
+        url = dial.peer_urls[0]
+        # Keep to one of several, so that the reason does not change with every dial.
+        if url == self._stranger_url or now_s - self._stranger_s >= DIAL_LASTS_S / 2:
+            self._stranger_url = url
+            self._stranger_s = now_s
 
     async def _ask(self) -> None:
         try:
@@ -215,8 +216,13 @@ class LeftBehindMonitor:
             return own
         failures = {peer.member_id: peer.dial_failure for peer in self._replica.transport.peers}
         for member in absent:
-            if (failure := failures.get(member.id)) and is_certificate_failure(failure[1]):
-                return f"{member.name or f'{member.id:x}'}: {failure[1]}"
+            failure = failures.get(member.id)
+            if failure is None:
+                continue
+            _, message = failure
+            if is_certificate_failure(message):
+                name = member.name or f"{member.id:x}"
+                return f"{name}: {message}"
         return ""
 
 

@@ -295,7 +295,10 @@ async def _join(
         old_stores=tuple(old_stores),
         unverified_store=unverified_store,
     )
-    joiner = (Joiner if guard is None else guard.new_joiner)(request, config.initial_cluster_token)
+    if guard is None:
+        joiner = Joiner(request, config.initial_cluster_token)
+    else:
+        joiner = guard.new_joiner(request, config.initial_cluster_token)
     if config.initial_cluster_state == "new":
         joiner.founding_error = find_founding_error(config.backup_url)
     joiner.learn(need.peer_urls)

@@ -76,11 +76,14 @@ class SpaceGuard:
         self._v2_quota = v2_quota
         self._loop = running_loop()
         self._peers = FullDisks(replica.transport.identity.member_id, replica.transport.is_active)
-        self._history_index = self._history_bytes = 0  # of v2's events, which snapshots contain
+        # Snapshots contain v2's event history. Its size is measured again when the index changes.
+        self._history_index = 0
+        self._history_bytes = 0
         self._is_measuring = False
         self._is_log_paused = False
         self._last_notice = b""  # since the last tick
-        replica.transport.services.register(FULL_NOTICE, self._on_message)  # it begins both notices
+        # FULL_NOTICE is a prefix of PAUSED_NOTICE, so this handler receives both.
+        replica.transport.services.register(FULL_NOTICE, self._on_message)
         replica.snapshotter.has_room = self._has_room_for_snapshot
         self.disk.on_change = self._on_measured
 
@@ -164,7 +167,8 @@ class SpaceGuard:
         replica.condition.update("peers' space", self._explain_block() if is_blocked else None)
         # v2 ignores the alarm of v3's quota, but resumes together with v3 after a full disk.
         has_alarm = bool(replica.kv_machine.store.alarms.find(NOSPACE))
-        self._v2_quota.is_disk_full = is_blocked or (self._v2_quota.is_disk_full and has_alarm)
+        is_still_full = self._v2_quota.is_disk_full and has_alarm
+        self._v2_quota.is_disk_full = is_blocked or is_still_full
         # A follower that pauses its log would not see the alarm, and so would never clear it.
         if is_blocked and v3.is_serving and (is_leader or not is_informed):
             self._alarm.raise_for_disks(self._peers.full_voters)

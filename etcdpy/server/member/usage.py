@@ -3,7 +3,7 @@
 from functools import partial
 
 from etcdpy.base.loops import running_loop
-from etcdpy.http.usage.clients import USER, make_client
+from etcdpy.http.usage.clients import USER, Client, make_client
 from etcdpy.http.usage.limits import RateLimiter
 from etcdpy.http.usage.prefixes import V2, V3
 from etcdpy.http.usage.usage import Usage
@@ -18,11 +18,13 @@ from etcdpy.server.v3.metering import peek_user, policies_of
 
 def make_limiter(config: Config) -> RateLimiter | None:
     """Return the rate limiter, or None if no client has a limit."""
-    overrides = {
-        make_client(override.kind, override.name, api): override.rate
-        for override in config.client_rate_overrides
-        for api in ((V2, V3) if override.kind == USER else ("",))
-    }
+    overrides: dict[Client, int] = {}
+    for override in config.client_rate_overrides:
+        # A user name stands for two clients, because v2 and v3 have separate users.
+        apis = (V2, V3) if override.kind == USER else ("",)
+        for api in apis:
+            client = make_client(override.kind, override.name, api)
+            overrides[client] = override.rate
     if not config.client_rate_limit and not any(overrides.values()):
         return None
     return RateLimiter(
