@@ -66,7 +66,8 @@ def warn_if_restored_for_another_user(layout: Layout) -> None:
     for path in filter(None, layout):
         with suppress(OSError):
             for place in (path, os.path.dirname(os.path.abspath(path))):
-                if (status := os.stat(place)).st_uid != 0:
+                status = os.stat(place)
+                if status.st_uid != 0:
                     user = user_name(status.st_uid)
                     log.warning(
                         "the new files belong to root, but %s belongs to %s: if the member runs as"

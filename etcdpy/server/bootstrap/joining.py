@@ -123,23 +123,30 @@ async def _fetch_descriptions(urls: Sequence[str], tls: ClientTls | None) -> lis
     return [clusters[url] for url in urls if url in clusters]
 
 
-def _count_agreeing(cluster: RunningCluster, found: Iterable[RunningCluster]) -> int:
+def _count_agreeing(cluster: RunningCluster, clusters: Iterable[RunningCluster]) -> int:
+    """Return how many of `clusters` list the same member IDs as `cluster`."""
     ids = [member.id for member in cluster.members]
-    return sum([member.id for member in other.members] == ids for other in found)
+    count = 0
+    for other in clusters:
+        if [member.id for member in other.members] == ids:
+            count += 1
+    return count
 
 
-def _choose(found: Sequence[RunningCluster]) -> RunningCluster:
+def _choose(clusters: Sequence[RunningCluster]) -> RunningCluster:
     """Return the most common description, and of those the one with the most started members.
 
     Raises: ConfigError if none has members.
     """
 
     def rank(cluster: RunningCluster) -> tuple[int, int]:
-        return _count_agreeing(cluster, found), sum(bool(member.name) for member in cluster.members)
+        started_count = sum(bool(member.name) for member in cluster.members)
+        return _count_agreeing(cluster, clusters), started_count
 
-    if listing := [cluster for cluster in found if cluster.members]:
-        return max(listing, key=rank)
-    raise ConfigError(_NO_MEMBERS if found else _NO_RESPONSE)
+    with_members = [cluster for cluster in clusters if cluster.members]
+    if not with_members:
+        raise ConfigError(_NO_MEMBERS if clusters else _NO_RESPONSE)
+    return max(with_members, key=rank)
 
 
 async def describe_cluster(

@@ -64,10 +64,11 @@ def warn_if_nested(path: str) -> None:
 
 def _find_outer(path: str) -> str:
     """Return the nearest data directory above `path`, or "" if there is none."""
-    outer = (str(parent) for parent in Path(path).parents)
-    return next(
-        (directory for directory in outer if has_store(directory) and not _is_shared(directory)), ""
-    )
+    for parent in Path(path).parents:
+        directory = str(parent)
+        if has_store(directory) and not _is_shared(directory):
+            return directory
+    return ""
 
 
 def _reject_etcd_volume(path: str) -> None:

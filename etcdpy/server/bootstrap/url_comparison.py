@@ -79,7 +79,8 @@ async def _look_up_until(deadline_s: float, text: str, host: str, where: str) ->
         try:
             async with asyncio.timeout_at(deadline_s):
                 address_infos = await loop.getaddrinfo(host, None, type=socket.SOCK_STREAM)
-            return str(address_infos[0][4][0])
+            _, _, _, _, socket_address = address_infos[0]
+            return str(socket_address[0])
         except TimeoutError:
             reason = f"lookup {host}: i/o timeout"
         except (OSError, UnicodeError) as error:

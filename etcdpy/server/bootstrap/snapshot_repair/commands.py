@@ -73,7 +73,10 @@ def writes_of(store: Store, commands: Sequence[Command]) -> list[Write]:
             continue
         is_permitted = bool(is_allowed) and _passes(maybe_on, request)
         if isinstance(request, LeaseGrant):
-            leases[request.id] = True if is_permitted else leases[request.id] or None
+            if is_permitted:
+                leases[request.id] = True
+            elif not leases[request.id]:  # the grant may or may not have created the lease
+                leases[request.id] = None
         elif isinstance(request, LeaseRevoke):
             # A revocation that the leader proposed on expiry has a term. It may have been ignored,
             # if the term or the lease's grant had changed by the time it was applied.

@@ -32,12 +32,13 @@ def find_lost_change(
     """
     writes = writes_of(timeline.store, commands)
     rest = timeline.changes.get(timeline.gap, [])
-    holding = []
-    for encoded_kv in {
+    hypotheses = {
         hypothesis
         for hypothesis in _hypotheses(timeline, writes, rest)
         if len(hypothesis) >= size_min
-    }:
+    }
+    holding = []
+    for encoded_kv in hypotheses:
         timeline.move_to(timeline.gap - 1)
         timeline.changes[timeline.gap] = [encoded_kv, *rest]
         if _explains_revisions(timeline, writes):

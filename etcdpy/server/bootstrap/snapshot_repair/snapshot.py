@@ -159,7 +159,9 @@ def _find_in_snapshots(
             SnapshotReader(snapshots.files, candidate.path, snapshots.store_id) as reader,
         ):
             for _, row in _v3_rows(reader):
-                for encoded_kv in row[1] if row[0] in (kinds.VERSIONS, kinds.CHANGES) else ():
+                if row[0] not in (kinds.VERSIONS, kinds.CHANGES):
+                    continue
+                for encoded_kv in row[1]:
                     if mod_revision(encoded_kv) == timeline.gap and encoded_kv not in rest:
                         return bytes(encoded_kv)
     return None
