@@ -104,9 +104,12 @@ def _parse(command: Command, words: list[str], load: LoadConfig) -> Invocation:
         raise UsageError(f"{command.name} takes no argument, but got {' '.join(arguments)}")
     if len(arguments) != count or not all(arguments):
         needed = "one argument" if count == 1 else f"{count} arguments"
-        detail = f", but got {len(arguments)}: {' '.join(arguments)}" if len(arguments) > 1 else ""
         if len(arguments) == count:
             detail = ", but an empty one was given"
+        elif len(arguments) > 1:
+            detail = f", but got {len(arguments)}: {' '.join(arguments)}"
+        else:
+            detail = ""
         raise UsageError(f"{command.name} needs {needed}, {command.argument_name}{detail}")
     values = {flag.name: options.value(flag.name) for flag in command.flags}
     return Invocation("".join(arguments[:1]), values, lambda: load(line), arguments[1:])
