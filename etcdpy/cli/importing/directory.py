@@ -134,17 +134,13 @@ class EtcdDirectory:
             path = snap_path(self._snap_path, snapshot)
             try:
                 with reading(path):
-                    tree_and_index = (
-                        etcd_v2.load_v2_store(read_snap(path, snapshot)),
-                        snapshot.index,
-                    )
+                    tree = etcd_v2.load_v2_store(read_snap(path, snapshot))
             except (SourceError, TypeError) as error:
                 problems.append(str(error))
             else:
-                self.warnings += [
-                    f"{reason}; using {path.name} and the log" for reason in problems[:1]
-                ]
-                return tree_and_index
+                if problems:
+                    self.warnings.append(f"{problems[0]}; using {path.name} and the log")
+                return tree, snapshot.index
         if not log.is_whole:  # the rest of the log may continue an older snapshot
             self.log = EtcdLog(log.directory)
             return self._load_v2_snapshot()
@@ -154,7 +150,8 @@ class EtcdDirectory:
                 f"{problem}; the v2 store cannot be rebuilt, because the log in {log.directory}"
                 f" begins with entry {log.first_index}"
             )
-        self.warnings += [f"{reason}; using the whole log" for reason in problems[:1]]
+        if problems:
+            self.warnings.append(f"{problems[0]}; using the whole log")
         return etcd_v2.new_v2_store(), 0
 
 

@@ -174,9 +174,10 @@ def _update_member(tree: Tree, member: Member) -> None:
 
 
 def _find_member(tree: Tree, member_id: int) -> Member | None:
-    return next(
-        (member for member in stored_membership.list_members(tree) if member.id == member_id), None
-    )
+    for member in stored_membership.list_members(tree):
+        if member.id == member_id:
+            return member
+    return None
 
 
 def _count_learners(tree: Tree) -> int:

@@ -73,12 +73,16 @@ class _Scanner:
         is_first = True
         while depth:
             if data.startswith(b"}}", self.offset):
-                self.offset = self.offset + 2
-                depth = depth - 1
+                self.offset += 2
+                depth -= 1
                 is_first = False
                 continue
-            has_separator = is_first or data.startswith(b",", self.offset)
-            match = _NODE.match(data, self.offset + (not is_first)) if has_separator else None
+            if is_first:
+                match = _NODE.match(data, self.offset)
+            elif data.startswith(b",", self.offset):
+                match = _NODE.match(data, self.offset + 1)
+            else:
+                match = None
             if match is None or not match["name"]:
                 raise ValueError("expected a key or the end of a directory")
             yield _SavedNode(
@@ -92,8 +96,9 @@ class _Scanner:
                 parse_time(match["expiration"].decode()),
             )
             self.offset = match.end()
-            is_first = not match["file"]
-            depth += is_first
+            is_first = not match["file"]  # a directory's children come next
+            if is_first:
+                depth += 1
 
     def rest(self) -> Any:
         """Return the fields that follow the root directory. Raises: ValueError."""
