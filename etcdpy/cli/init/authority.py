@@ -48,12 +48,11 @@ class Authority:
         ]
         if not own:
             raise ConfigError(f"{folder}/ca-key.pem is not the key of {path}; restore both files")
-        self._issuer = Issuer(
-            max(own, key=lambda certificate: certificate.not_valid_after_utc), key
-        )
+        longest_lasting = max(own, key=lambda certificate: certificate.not_valid_after_utc)
+        self._issuer = Issuer(longest_lasting, key)
         self._is_renewal = is_renewal
         self._end = self._issuer.certificate.not_valid_after_utc
-        #: When the certificates end that are issued now.
+        #: When a certificate that is issued now expires.
         self.end = min(self._end, _validity(days).end) if days else self._end
         ending = (
             f"the CA in {path} ends on {self._end:%Y-%m-%d}, and no renewal lasts longer;"
@@ -76,9 +75,8 @@ class Authority:
         key = _read_or_create_key(path.with_name(f"{path.stem}-key.pem"))
         if path.exists():
             old = read_certificates(path)[0]
-            is_fit = old.public_key() == key.public_key() and {*required} <= {
-                *list_served_hosts(old)
-            }
+            has_same_key = old.public_key() == key.public_key()
+            is_fit = has_same_key and set(required) <= set(list_served_hosts(old))
             if is_fit and not self._is_renewal:
                 if old.not_valid_after_utc < min(datetime.now(UTC) + _SOON, self._end):
                     self.expiring.append(path)

@@ -67,7 +67,8 @@ def write_cluster(
         authority.certify(folder / f"{name}.pem", name)
         if _read_files(folder) != before:
             changes.clients.append(name)
-    shared = ["ca.pem", *names, *(("root.pem", "root-key.pem") if admin else ())]
+    admin_files = ["root.pem", "root-key.pem"] if admin else []
+    shared = ["ca.pem", *names, *admin_files]
     for address in plan.machines:
         before = _read_files(folder / address)
         _write_credentials(folder, plan, address, authority, shared)
@@ -112,14 +113,16 @@ def _create_secrets(folder: Path, names: Sequence[str]) -> None:
 
 
 def _keep_replaced_password(folder: Path, plan: Plan) -> list[str]:
-    """The machines' folders may have the last copies of the password that works."""
+    """Save the old root passwords from the machines' folders, and return a note for each.
+
+    Those folders may have the last copies of the password that the cluster accepts.
+    """
     paths = [folder / subfolder / "root-password" for subfolder in ("", *plan.machines)]
     new, *copies = [path.read_bytes() if path.exists() else b"" for path in paths]
-    kept = [
-        keep_previous(folder, "root-password", password)
-        for password in {*copies} - {new, b""}
-        if new
-    ]
+    if not new:
+        return []
+    replaced = set(copies) - {new, b""}
+    kept = [keep_previous(folder, "root-password", password) for password in replaced]
     return [
         f"The root password in {folder} has changed, and {path} has the old one.\n"
         "That does not change it in a cluster that has already run. For that, see\n"
@@ -136,20 +139,18 @@ def _write_credentials(
     path = own / f"{templates.MEMBER}.pem"
     authority.certify(path, templates.MEMBER, [address, *LOOPBACK], plan.names)
     for name in shared:
-        write_file(
-            own / name, (folder / name).read_bytes(), PUBLIC if name == "ca.pem" else PRIVATE
-        )
+        mode = PUBLIC if name == "ca.pem" else PRIVATE
+        write_file(own / name, (folder / name).read_bytes(), mode)
 
 
 def _write_settings(own: Path, plan: Plan, shared: Mapping[str, str]) -> list[str]:
     unit = render_unit(shared.get("ETCD_BACKUP_URL", plan.backup_url))
-    settings, unshared = (
-        templates.render_settings(plan, own.name, overrides) for overrides in (shared, {})
-    )
+    settings = templates.render_settings(plan, own.name, shared)
+    unshared = templates.render_settings(plan, own.name, {})
     return [
         *update_file(own / "etcdpy.service", unit, own, PUBLIC),
         *update_file(own / "etcdpy.sh", templates.render_profile(plan), own, PUBLIC),
-        # Last, because `install` and `run` take a folder that has it for complete.
+        # This file comes last, because `install` and `run` treat a folder that has it as complete.
         *update_file(own / "etcdpy.env", settings, own, unshared=unshared),
     ]
 

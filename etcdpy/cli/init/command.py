@@ -49,26 +49,21 @@ def _run(invocation: Invocation) -> int:
                 folder, plan, shared, values["client"], is_renewal=values["renew"]
             )
             changes.notes.extend(set_aside(folder, parse_addresses(values["remove"])))
-    is_late = old.has_secrets and plan.days != old.days and not values["renew"]
-    paragraphs = [
-        _describe(folder, plan, changes, is_new=not old.has_secrets),
-        *changes.notes,
-        *(
-            f"Warning: {address} is not one of {', '.join(plan.machines)}, so it was not removed."
-            for address in parse_addresses(values["remove"])
-            if address not in old.machines
-        ),
-        *_list_warnings(old, plan, changes, variables.parse_as_written(shared.text)),
-        *(["The existing certificates stay as they are. To replace them, add --renew."] * is_late),
-        *_list_steps(
-            folder,
-            plan,
-            changes.machines or plan.machines,
-            is_new=not old.has_secrets,
-            is_renewal=values["renew"],
-        ),
-    ]
-    print("\n\n".join("\n".join(map(printable, text.split("\n"))) for text in paragraphs))
+    is_new = not old.has_secrets
+    paragraphs = [_describe(folder, plan, changes, is_new=is_new), *changes.notes]
+    for address in parse_addresses(values["remove"]):
+        if address not in old.machines:
+            listed = ", ".join(plan.machines)
+            paragraphs.append(f"Warning: {address} is not one of {listed}, so it was not removed.")
+    paragraphs += _list_warnings(old, plan, changes, variables.parse_as_written(shared.text))
+    if not is_new and plan.days != old.days and not values["renew"]:
+        paragraphs.append(
+            "The existing certificates stay as they are. To replace them, add --renew."
+        )
+    machines = changes.machines or plan.machines
+    paragraphs += _list_steps(folder, plan, machines, is_new=is_new, is_renewal=values["renew"])
+    lines = "\n\n".join(paragraphs).split("\n")
+    print("\n".join(map(printable, lines)))
     return 0
 
 
@@ -77,8 +72,11 @@ def _check_names(folder: Path, addresses: Sequence[str], clients: Sequence[str])
         raise ConfigError("the folder's path has a control character, or is not UTF-8")
     if not folder.exists() and re.fullmatch(r"[\d.]{7,}|.*:.*:.*", str(folder)):
         raise ConfigError(f"name a folder before the addresses: etcdpy init FOLDER {folder} ...")
-    for address in filter(_FILE_NAME.fullmatch, addresses):
-        raise ConfigError(f"{address} is the name of a file in the folder; use the full host name")
+    for address in addresses:
+        if _FILE_NAME.fullmatch(address):
+            raise ConfigError(
+                f"{address} is the name of a file in the folder; use the full host name"
+            )
     for name in clients:
         if not _CLIENT_NAME.fullmatch(name) or name.lower() in ("ca", MEMBER):
             raise ConfigError(
@@ -97,8 +95,9 @@ def _change_plan(old: Plan, added: Sequence[str], values: Mapping[str, Any]) -> 
     changed: dict[str, Any] = {"machines": machines}
     if (url := values["backup-url"]) is not None:
         is_trial = all(map(is_loopback, machines))
-        changed["backup_url"] = url and _check_backup_url(url, is_trial=is_trial)
-    changed["names"] = [*dict.fromkeys([*old.names, *parse_addresses(values["name"])])]
+        changed["backup_url"] = _check_backup_url(url, is_trial=is_trial) if url else ""
+    added_names = parse_addresses(values["name"])
+    changed["names"] = list(dict.fromkeys([*old.names, *added_names]))
     if values["days"] is not None:
         changed["days"] = values["days"]
     for flag in ("mail-to", "accept"):
@@ -130,16 +129,17 @@ def _check_backup_url(url: str, *, is_trial: bool) -> str:
     if doubt := find_doubt(url):
         raise ConfigError(doubt)
     bucket, path = parse_backup_url(url)
-    result = url if bucket else os.path.abspath(path)
-    if not result.isprintable():
+    normalized_url = url if bucket else os.path.abspath(path)
+    if not normalized_url.isprintable():
         raise ConfigError("the backup URL has a control character, or is not UTF-8")
-    if not (bucket or is_trial) and (not os.path.isabs(path) or _NO_BACKUP_PLACE.match(result)):
+    must_be_shared = not bucket and not is_trial
+    if must_be_shared and (not os.path.isabs(path) or _NO_BACKUP_PLACE.match(normalized_url)):
         raise ConfigError(
             f"the members cannot back up to {url}; give the absolute path of a file system that all"
             " machines mount, such as /mnt/etcdpy-backup, and not one that the service's sandbox"
             " hides, such as /home or /tmp"
         )
-    return result
+    return normalized_url
 
 
 def _describe(folder: Path, plan: Plan, changes: Changes, *, is_new: bool) -> str:
@@ -193,7 +193,10 @@ def _list_warnings(
 def _list_steps(
     folder: Path, plan: Plan, machines: Sequence[str], *, is_new: bool, is_renewal: bool
 ) -> list[str]:
-    place = quote(os.path.join(".", folder) if re.match(r"-|[^/]*:", str(folder)) else str(folder))
+    if re.match(r"-|[^/]*:", str(folder)):  # scp would read it as a flag, or as HOST:PATH
+        place = quote(os.path.join(".", folder))
+    else:
+        place = quote(str(folder))
     if plan.is_trial:
         lines = ["Start each member that is not running:"]
         lines += [f"  etcdpy run {place}/{address} &" for address in machines]

@@ -19,13 +19,17 @@ _MARK: Final = "# etcdpy install replaces this file, unless you delete this line
 def write(folder: Path, plan: Plan) -> None:
     """Write the check into a machine's folder. Raises: OSError."""
     endpoints = ",".join(url_of(address, CLIENT_PORT) for address in plan.machines)
-    accept = plan.accept and f" --accept {plan.accept}"
-    text = plan.mail_to and (
-        f"{_MARK}# To change it, run etcdpy init with --mail-to or --accept.\n"
-        f"MAILTO={plan.mail_to}\n*/10 * * * * root . {PROFILE}; out=$(ETCDCTL_ENDPOINTS={endpoints}"
-        f' etcdctl cluster status --check{accept} --command-timeout=30s 2>&1) || echo "$out"\n'
-    )
-    if text or (folder / NAME).exists():  # an empty file turns it off, since scp deletes none
+    accept = f" --accept {plan.accept}" if plan.accept else ""
+    text = ""
+    if plan.mail_to:
+        text = (
+            f"{_MARK}# To change it, run etcdpy init with --mail-to or --accept.\n"
+            f"MAILTO={plan.mail_to}\n"
+            f"*/10 * * * * root . {PROFILE}; out=$(ETCDCTL_ENDPOINTS={endpoints}"
+            f' etcdctl cluster status --check{accept} --command-timeout=30s 2>&1) || echo "$out"\n'
+        )
+    # An empty file turns the check off, because scp would not delete the machine's copy.
+    if text or (folder / NAME).exists():
         write_file(folder / NAME, text.encode(), PUBLIC)
 
 

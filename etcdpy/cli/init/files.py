@@ -69,10 +69,10 @@ def write_file(path: Path, data: bytes, mode: int = PRIVATE, owner: int = -1) ->
 def keep_previous(folder: Path, name: str, data: bytes) -> Path:
     """Keep a replaced credential once, under the next free number. Raises: OSError."""
     (folder / PREVIOUS).mkdir(0o700, exist_ok=True)
-    paths = (folder / PREVIOUS / f"{name}.{number}" for number in itertools.count(1))
-    path = next(
-        candidate for candidate in paths if not candidate.exists() or candidate.read_bytes() == data
-    )
+    for number in itertools.count(1):
+        path = folder / PREVIOUS / f"{name}.{number}"
+        if not path.exists() or path.read_bytes() == data:
+            break
     write_file(path, data)
     return path
 
@@ -97,15 +97,12 @@ def preview_file(path: Path, text: str, history: Path) -> tuple[str, list[str]]:
     current = read_text(path) if path.exists() else text
     last = read_generated(last_path) if last_path.exists() else text
     if current in (last, text):
-        result = text
-        kept = []
-    elif path.suffix == ".env":
-        result, names = variables.merge(last, current, text)
-        kept = [f"{path} keeps its own {', '.join(names)}."] if names else []
-    else:
-        result = current
-        kept = [f"{path} keeps its own content."]
-    return result, kept
+        return text, []
+    if path.suffix != ".env":
+        return current, [f"{path} keeps its own content."]
+    merged, names = variables.merge(last, current, text)
+    kept = [f"{path} keeps its own {', '.join(names)}."] if names else []
+    return merged, kept
 
 
 def update_file(
@@ -115,9 +112,9 @@ def update_file(
 
     `unshared` is what `text` would be without the shared settings. Raises: OSError.
     """
-    result, kept = preview_file(path, text, history)
-    if not path.exists() or result != read_text(path):
-        write_file(path, result.encode(errors="surrogateescape"), mode)
+    merged, kept = preview_file(path, text, history)
+    if not path.exists() or merged != read_text(path):
+        write_file(path, merged.encode(errors="surrogateescape"), mode)
     last_path = history / GENERATED / path.name
     last_path.parent.mkdir(0o700, exist_ok=True)
     if unshared and (names := variables.compare(text, unshared)):

@@ -69,7 +69,8 @@ def check_settings(
         yield f"the new certificate lacks {names}. If clients use that, add --name."
     secrets = [folder / name for name in {*CREDENTIALS} - {"ca.pem", "member.pem", "root.pem"}]
     modes = [path.stat().st_mode for path in (*secrets, folder / SETTINGS.name) if path.exists()]
-    if folder.stat().st_mode & 0o011 and any(mode & 0o044 for mode in modes):
+    others_may_enter = folder.stat().st_mode & 0o011
+    if others_may_enter and any(mode & 0o044 for mode in modes):
         yield (
             f"the secrets in {folder} are readable by other users. Keep the modes when you copy"
             f" it, and run: chmod -R go= {shlex.quote(str(folder.resolve()))}"
@@ -81,7 +82,8 @@ def list_unfinished(folder: Path, old: Mapping[str, str], new: Mapping[str, str]
     for name, path in list_other_files(folder, new).items():
         if not os.path.exists(path):  # a later step, or the unit itself, may provide it
             yield f"{path} is missing, and the member needs it to start, as {name}."
-    source, target = (Path(settings.get("ETCD_DATA_DIR") or DATA) for settings in (old, new))
+    source = Path(old.get("ETCD_DATA_DIR") or DATA)
+    target = Path(new.get("ETCD_DATA_DIR") or DATA)
     if (source / "member").exists() and not (target / "member").exists():
         yield f"the data is in {source}. Unless you move it to {target}, the member starts empty."
     if new.get("ETCD_FORCE_NEW_CLUSTER", "").lower() in ("1", "t", "true"):
@@ -122,8 +124,10 @@ def _check_cluster(folder: Path) -> None:
     names = [name for name in ("token", "backup.key") if _differs(folder, name)]
     if _differs(folder, "ca.pem"):
         # While a CA is replaced, each version of the file shares a CA with the one before.
-        old, new = (read_certificates(path) for path in (CREDENTIALS["ca.pem"], folder / "ca.pem"))
-        names += ["ca.pem"] * {*old}.isdisjoint(new)
+        old = read_certificates(CREDENTIALS["ca.pem"])
+        new = read_certificates(folder / "ca.pem")
+        if set(old).isdisjoint(new):
+            names.append("ca.pem")
     if names:
         raise ConfigError(
             f"this machine belongs to another cluster than {folder}, because they differ in"
@@ -236,8 +240,8 @@ def _list_lost_names(folder: Path) -> list[str]:
     """Return the hosts of the installed certificate that the folder's lacks."""
     if not _differs(folder, "member.pem"):
         return []
-    paths = (CREDENTIALS["member.pem"], folder / "member.pem")
-    old, new = (list_served_hosts(read_certificates(path)[0]) for path in paths)
+    old = list_served_hosts(read_certificates(CREDENTIALS["member.pem"])[0])
+    new = list_served_hosts(read_certificates(folder / "member.pem")[0])
     return [host for host in old if host not in new]
 
 
@@ -245,15 +249,17 @@ def _check_password(folder: Path) -> None:
     """Only the running member knows which password works. Without it, the old file is kept too."""
     if not (_differs(folder, "root-password") and SETTINGS.exists()):
         return
-    paths = (CREDENTIALS["root-password"], folder / "root-password")
-    old, new = (read_root_password(str(path)) for path in paths)
+    old_path = CREDENTIALS["root-password"]
+    new_path = folder / "root-password"
+    old = read_root_password(str(old_path))
+    new = read_root_password(str(new_path))
     settings = variables.parse(read_text(SETTINGS))
     with suppress(http1.HttpError, OSError, ValueError):
         server = _locate_member(settings)
         for api, log_in in (("v2", _log_in_v2), ("v3", _log_in_v3)):
             if log_in(server, new) in (400, 401) and log_in(server, old) == 200:
                 raise ConfigError(
-                    f"{api} rejects the password in {paths[1]}, and accepts the one in {paths[0]}."
+                    f"{api} rejects the password in {new_path}, and accepts the one in {old_path}."
                     " Nothing was changed. A new file does not change the password. Put the old"
                     " one back, or run ETCDCTL_API=2 etcdctl user passwd root and etcdctl user"
                     " passwd root in a login shell on this machine, and install again. See"

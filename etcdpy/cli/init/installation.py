@@ -72,20 +72,21 @@ class Installation:
             not self._is_first and state["UnitFileState"] == "disabled"
         )
         self.must_start = self._is_first and not self._is_held
-        texts = _preview(folder, SETTINGS)
-        (old_unit, new_unit) = _preview(folder, UNIT)
-        self.old, self.new = map(variables.parse, texts)
+        old_text, new_text = _preview(folder, SETTINGS)
+        old_unit, new_unit = _preview(folder, UNIT)
+        self.old = variables.parse(old_text)
+        self.new = variables.parse(new_text)
         self._has_new_unit = old_unit != new_unit
         self._backup = BackupDirectory(self.old, self.new, new_unit)
         #: The variables in which the machine keeps an edit of its own.
-        self.edits = variables.compare(texts[1], read_text(folder / SETTINGS.name))
-        is_affected = running.is_affected(state, variables.compare(*texts))
+        self.edits = variables.compare(new_text, read_text(folder / SETTINGS.name))
+        is_affected = running.is_affected(state, variables.compare(old_text, new_text))
         self.needs_restart = is_affected or old_unit != new_unit
-        replaced = {SETTINGS: texts[1]} if texts[0] != texts[1] else {}
+        replaced = {SETTINGS: new_text} if old_text != new_text else {}
         #: All variables with which systemd would start the member now, and after `write`.
         self.loaded = unit_files.read_loaded_environment(state)
         self.upcoming = unit_files.read_environment(new_unit, replaced)
-        for warning in self._list_warnings(texts[1]):
+        for warning in self._list_warnings(new_text):
             print(printable(f"Warning: {warning}"))
 
     @property
@@ -95,18 +96,22 @@ class Installation:
 
     def list_changes(self) -> list[Path]:
         """Return the files that `write` would change."""
-        paths = [
-            path for path in (UNIT, PROFILE, SETTINGS) if len({*_preview(self.folder, path)}) > 1
-        ]
+        paths: list[Path] = []
+        for path in (UNIT, PROFILE, SETTINGS):
+            old_text, new_text = _preview(self.folder, path)
+            if old_text != new_text:
+                paths.append(path)
         for source, path in self._list_credentials():
             if not path.exists() or path.read_bytes() != source.read_bytes():
                 paths.append(path)
         paths += command_links.list_missing()
-        return paths + [cron.PATH] * cron.would_change(self.folder)
+        if cron.would_change(self.folder):
+            paths.append(cron.PATH)
+        return paths
 
     def read_login(self) -> dict[str, str]:
         """Return root's variables for etcdctl. Other members may already need the new login."""
-        script = _preview(self.folder, PROFILE)[1]
+        _, script = _preview(self.folder, PROFILE)
         for source, path in self._list_credentials():
             script = script.replace(str(path), f"./{source.name}")
         command = ["sh", "-c", f"{script}\nenv -0"]
@@ -171,11 +176,11 @@ class Installation:
                 f"A new or rebuilt machine would differ in {', '.join(self.edits)}. To give it the"
                 f" same, add these to {SHARED} in the cluster's folder."
             )
-        for name in filter(self.settings.get, self.edits):
-            own, wanted = (
-                variables.render_for_display(name, settings.get(name, ""))
-                for settings in (self.new, self.settings)
-            )
+        for name in self.edits:
+            if not self.settings.get(name):
+                continue
+            own = variables.render_for_display(name, self.new.get(name, ""))
+            wanted = variables.render_for_display(name, self.settings[name])
             yield f"{own} in {SETTINGS} overrides the folder. To end that, write there: {wanted}"
 
 
@@ -278,7 +283,8 @@ def _preview(folder: Path, path: Path) -> tuple[str, str]:
     new, _ = preview_file(path, _read_from(folder, path), Path(SECRETS))
     if path == PROFILE:
         new = command_links.put_on_path(new)
-    return read_text(path) if path.exists() else "", new
+    old = read_text(path) if path.exists() else ""
+    return old, new
 
 
 def _register(*, is_prepared: bool, has_new_unit: bool) -> None:

@@ -95,13 +95,15 @@ class Plan(BaseModel, frozen=True, extra="forbid"):
         write_file(folder / _VERSION, f"{__version__}\n".encode())
 
 
+def _parse_version(version: str) -> list[int]:
+    """Return the major, minor and patch numbers, as far as the version has them."""
+    return [int(number) for number in re.findall(r"\d+", version)[:3]]
+
+
 def load_plan(folder: Path) -> Plan:
     """Return the plan of a folder, which may be empty or missing. Raises: ConfigError, OSError."""
     writer = read_text(folder / _VERSION).strip() if (folder / _VERSION).exists() else ""
-    theirs, ours = (
-        [*map(int, re.findall(r"\d+", version)[:3])] for version in (writer, __version__)
-    )
-    if theirs > ours:
+    if _parse_version(writer) > _parse_version(__version__):
         raise ConfigError(
             f"etcdpy {writer} has written {folder}, and {__version__} could drop its settings;"
             f" upgrade etcdpy here. To go back on purpose, delete {folder / _VERSION}"
@@ -118,7 +120,10 @@ def load_plan(folder: Path) -> Plan:
             has_root_password=False,  # a new member must not lock out the cluster's clients
             has_secrets=True,
         )
-    if folder.exists() and (others := {path.name for path in folder.iterdir()} - {f"{PLAN}.tmp"}):
+    if not folder.exists():
+        return Plan()
+    others = {path.name for path in folder.iterdir()} - {f"{PLAN}.tmp"}
+    if others:
         raise ConfigError(
             f"{folder} is not a folder of etcdpy init, and holds other files, such as"
             f" {min(others)}; give a new or empty folder"

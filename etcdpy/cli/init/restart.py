@@ -43,7 +43,9 @@ def converge(change: Installation, flags: Mapping[str, Any]) -> str:
     )
     action = decide(facts)
     is_switch = builds.find_linked() != build
-    paths = [*change.list_changes(), *[builds.LINK] * is_switch]
+    paths = change.list_changes()
+    if is_switch:
+        paths.append(builds.LINK)
     environment = running.read_environment(state)
     known = change.loaded | environment
     # A serving member does not use a variable that was installed after its start.
@@ -54,10 +56,11 @@ def converge(change: Installation, flags: Mapping[str, Any]) -> str:
     try:
         if action is Action.RESTART_IF_PERMITTED:
             permission.acquire(is_dry_run=flags["dry-run"])
-        outcome = "Updated" if paths else "Nothing to do"
-        outcome = "Restarted" if action in _RESTARTS else "Started" if facts.is_new else outcome
+        outcome = _describe_outcome(action, is_new=facts.is_new, has_changes=bool(paths))
         if flags["dry-run"]:
-            return "\n".join([*(f"Would change {path}." for path in paths), f"Dry run: {outcome}."])
+            lines = [f"Would change {path}." for path in paths]
+            lines.append(f"Dry run: {outcome}.")
+            return "\n".join(lines)
         if action in _RESTARTS:
             _confirm(state, permission)
         change.write(has_other_work=is_switch or action in _RESTARTS)
@@ -73,6 +76,14 @@ def converge(change: Installation, flags: Mapping[str, Any]) -> str:
         return f"{outcome}: {_await_member(change, permission, build, action)}"
     finally:
         permission.release()
+
+
+def _describe_outcome(action: Action, *, is_new: bool, has_changes: bool) -> str:
+    if action in _RESTARTS:
+        return "Restarted"
+    if is_new:
+        return "Started"
+    return "Updated" if has_changes else "Nothing to do"
 
 
 def _check_restart(change: Installation, used: Mapping[str, str]) -> None:

@@ -55,6 +55,8 @@ def find_obstacle(name: str, members: Sequence[Peer]) -> str:
     voters = [member for member in members if member.is_voter]
     others = [voter for voter in voters if voter.name != name]
     faults = [f"{voter.name} {voter.fault}" for voter in others if voter.fault]
-    if others == voters or len(others) - len(faults) >= majority(len(voters)):
+    is_voter = others != voters
+    healthy_count = len(others) - len(faults)
+    if not is_voter or healthy_count >= majority(len(voters)):
         return ""
     return "; ".join([f"the cluster of {len(voters)} would have no quorum without it", *faults])

@@ -32,11 +32,11 @@ def is_outdated(state: Mapping[str, str], settings: Mapping[str, str]) -> bool:
     if not _is_newer(SETTINGS, state):
         return False  # a drop-in explains any difference
     used = read_environment(state)
-    removed = [name for name in used if name.startswith(("ETCD", "AWS_"))]
-    names = [
-        *settings,
-        *(name for name in removed if f"{name}={used[name]}" not in state["Environment"]),
-    ]
+    names = list(settings)
+    # The process may also have variables that were since removed from the file.
+    for name, value in used.items():
+        if name.startswith(("ETCD", "AWS_")) and f"{name}={value}" not in state["Environment"]:
+            names.append(name)
     changed = [name for name in names if settings.get(name, "") != used.get(name, "")]
     return is_affected(state, changed)
 

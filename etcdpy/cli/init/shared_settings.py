@@ -79,43 +79,39 @@ def prepare(folder: Path, plan: Plan, old: Plan, flags: Mapping[str, str]) -> Sh
     Raises: ConfigError if a member would reject its settings, or a new one's access is in doubt.
     """
     path = folder / SHARED
-    text = read_text(path) if path.exists() else _HEADER + _NEW_CLUSTER * (not old.has_secrets)
-    notes = [*_check_lines(path, text)]
-    machines = _read_machines(folder, [*dict.fromkeys([*old.machines, *plan.machines])])
+    initial_text = _HEADER if old.has_secrets else _HEADER + _NEW_CLUSTER
+    text = read_text(path) if path.exists() else initial_text
+    notes = list(_check_lines(path, text))
+    addresses = list(dict.fromkeys([*old.machines, *plan.machines]))
+    machines = _read_machines(folder, addresses)
     existing = [variables.parse(machine.current) for machine in machines.values()]
     if edits := _find_common_edits(machines, old, variables.parse_as_written(text)):
         if edits.get(_BACKUP_URL) and not any(own.get(_BACKUP_KEY) for own in existing):
             edits[_BACKUP_KEY] = ""  # a key would not fit the existing backup
         text = variables.assign_as_written(text, edits)
-        lines = [variables.render_for_display(*edit) for edit in edits.items()]
+        lines = [variables.render_for_display(name, value) for name, value in edits.items()]
         notes.append(
             "\n  ".join([f"All machines have these edits, so {path} has them now:", *lines])
         )
     text = _apply_flags(text, flags)
     shared = variables.parse_as_written(text)
-    settings_by_address = {}
-    for address in dict.fromkeys([*plan.machines, *machines]):
-        settings_text = templates.render_settings(plan, address, shared)
-        if address in machines:
-            settings_text = variables.merge(*machines[address], settings_text)[0]
-        settings_by_address[address] = variables.parse(settings_text)
+    settings = _preview_settings(plan, machines, shared)
     for address in plan.machines:
         place = f"{path} or {folder / address}/etcdpy.env"
-        notes += [
-            f"Warning: {warning}"
-            for warning in validate(settings_by_address[address], place, existing)
-        ]
+        for warning in validate(settings[address], place, existing):
+            notes.append(f"Warning: {warning}")
     if lost := _find_lost_lines(machines, old, shared):
         problem = f"{path} no longer sets {', '.join(lost)}"
-        if {*lost} & {*ACCESS} and {*plan.machines} - {*old.machines}:
+        loses_access_rule = any(name in ACCESS for name in lost)
+        adds_machine = any(address not in old.machines for address in plan.machines)
+        if loses_access_rule and adds_machine:
             raise ConfigError(
                 f"{problem}, so a new machine would get other access rules than the running ones."
                 " Put that back, or first run this without a new address, and then the loop"
             )
         notes.append(f"Warning: {problem}, so the machines return to the default.")
-    if disputed := _find_disputes(
-        {address: settings_by_address[address] for address in machines}, shared
-    ):
+    settings_of_existing = {address: settings[address] for address in machines}
+    if disputed := _find_disputes(settings_of_existing, shared):
         choice = f"write the right value of each into {path}, or an empty one to leave it out"
         problem = f"machines disagree about who may connect: {'; '.join(disputed)}"
         if any(address not in machines for address in plan.machines):
@@ -129,6 +125,20 @@ def prepare(folder: Path, plan: Plan, old: Plan, flags: Mapping[str, str]) -> Sh
             "The login files have no client certificate unless you add --client-cert-auth."
         )
     return Shared(text, notes)
+
+
+def _preview_settings(
+    plan: Plan, machines: Mapping[str, _Machine], shared: Mapping[str, str]
+) -> dict[str, dict[str, str]]:
+    """Return the variables that each machine would get, with its own edits, by address."""
+    settings = {}
+    for address in dict.fromkeys([*plan.machines, *machines]):
+        text = templates.render_settings(plan, address, shared)
+        if address in machines:
+            machine = machines[address]
+            text, _ = variables.merge(machine.last, machine.current, text)
+        settings[address] = variables.parse(text)
+    return settings
 
 
 def _apply_flags(text: str, flags: Mapping[str, str]) -> str:
@@ -148,24 +158,33 @@ def _check_lines(path: Path, text: str) -> Iterator[str]:
     for number, line in enumerate(text.split("\n"), 1):
         if line.strip()[:1] in ("", "#", ";"):
             continue
-        name, value = next(iter(variables.parse_as_written(line).items()), ("", ""))
-        if not name:
-            problem = "write it as NAME=VALUE, without export and without spaces around the ="
-        elif _IDENTITY.fullmatch(name):
-            problem = f"{name} differs between machines, so set it in a machine's etcdpy.env"
-        elif name == sources.ROOT_PASSWORD:
-            problem = f"{name} has no effect; the password is in {path.with_name('root-password')}"
-        elif _is_mistyped(name):
-            hint = sources.suggest_flag(name.upper().removeprefix("ETCD_"), flag_to_env)
-            problem = "; ".join(filter(None, [f"{name} is not a setting", hint]))
-        elif not (problem := _find_misreading(name, line.partition("=")[2].rstrip(" \t"))):
-            if similar := _find_similar(name):
-                yield f"Warning: {path}, line {number}: did you mean {similar} instead of {name}?"
-            continue
-        elif not _is_surely_misread(line, name, value):
-            yield f"Warning: {path}, line {number}: {problem}."
-            continue
-        raise ConfigError(f"{path}, line {number}: {problem}")
+        place = f"{path}, line {number}"
+        assignments = variables.parse_as_written(line)
+        name, value = next(iter(assignments.items()), ("", ""))
+        if problem := _find_name_problem(path, name):
+            raise ConfigError(f"{place}: {problem}")
+        written_value = line.partition("=")[2].rstrip(" \t")
+        if problem := _find_misreading(name, written_value):
+            if _is_surely_misread(line, name, value):
+                raise ConfigError(f"{place}: {problem}")
+            yield f"Warning: {place}: {problem}."
+        elif similar := _find_similar(name):
+            yield f"Warning: {place}: did you mean {similar} instead of {name}?"
+
+
+def _find_name_problem(path: Path, name: str) -> str:
+    """Return why the shared file at `path` cannot set this variable, or ""."""
+    if not name:
+        return "write it as NAME=VALUE, without export and without spaces around the ="
+    if _IDENTITY.fullmatch(name):
+        return f"{name} differs between machines, so set it in a machine's etcdpy.env"
+    if name == sources.ROOT_PASSWORD:
+        return f"{name} has no effect; the password is in {path.with_name('root-password')}"
+    if _is_mistyped(name):
+        hint = sources.suggest_flag(name.upper().removeprefix("ETCD_"), flag_to_env)
+        problem = f"{name} is not a setting"
+        return f"{problem}; {hint}" if hint else problem
+    return ""
 
 
 def _find_misreading(name: str, text: str) -> str:
@@ -173,20 +192,31 @@ def _find_misreading(name: str, text: str) -> str:
     if not text.expandtabs().isprintable():
         return "it has an invisible character, or is not UTF-8; type it again"
     value = text.lstrip()
-    is_secret = re.search("SECRET|PASSWORD$|_PROXY$", name.upper())  # it may have any punctuation
-    if not re.fullmatch(r"""'[^']*'|"(\\.|[^"\\])*["]""", value):
-        if re.search(r"\s(#|;|//)", text) or (value.startswith("#") and not is_secret):
-            return "the comment would be a part of the value, so put it on its own line"
-        if value.endswith("\\"):
-            return "the backslash would make the next line a part of the value, so remove it"
-        if re.search(r"(\s|ETCD_|AWS_)[A-Z_\d]+=", value):
-            return "put each setting on its own line"
-        if re.match(_QUOTE, value) or (re.search(_STRAY, value) and not is_secret):
-            return "put one pair of plain quotes around the whole value, and nothing outside them"
+    # A secret may have any punctuation.
+    is_secret = re.search("SECRET|PASSWORD$|_PROXY$", name.upper()) is not None
+    is_quoted = re.fullmatch(r"""'[^']*'|"(\\.|[^"\\])*["]""", value)
+    if not is_quoted and (problem := _find_unquoted_misreading(text, is_secret=is_secret)):
+        return problem
     expansion = r'^"?(\$[A-Z_\d]+|\$[{(].*|`.*`)"?$' if is_secret else r'\$[A-Za-z_{(]|`|^"?~/'
     is_meant = value.startswith("'") or name in _EXPANDED
-    problem = "$, ` and ~ are not expanded; write the result, or use single quotes to keep them"
-    return problem if not is_meant and re.search(expansion, re.sub(r"\\.", "-", value)) else ""
+    without_escapes = re.sub(r"\\.", "-", value)
+    if not is_meant and re.search(expansion, without_escapes):
+        return "$, ` and ~ are not expanded; write the result, or use single quotes to keep them"
+    return ""
+
+
+def _find_unquoted_misreading(text: str, *, is_secret: bool) -> str:
+    """Return why a value without one pair of quotes around it would be misread, or ""."""
+    value = text.lstrip()
+    if re.search(r"\s(#|;|//)", text) or (value.startswith("#") and not is_secret):
+        return "the comment would be a part of the value, so put it on its own line"
+    if value.endswith("\\"):
+        return "the backslash would make the next line a part of the value, so remove it"
+    if re.search(r"(\s|ETCD_|AWS_)[A-Z_\d]+=", value):
+        return "put each setting on its own line"
+    if re.match(_QUOTE, value) or (re.search(_STRAY, value) and not is_secret):
+        return "put one pair of plain quotes around the whole value, and nothing outside them"
+    return ""
 
 
 def _is_surely_misread(line: str, name: str, value: str) -> bool:
@@ -197,8 +227,11 @@ def _is_surely_misread(line: str, name: str, value: str) -> bool:
 
 
 def _find_similar(name: str) -> str:
-    is_known = name in _KNOWN or name.startswith(("AWS_ENDPOINT_URL_", "ETCDPY_"))
-    return "" if is_known else "".join(get_close_matches(name.upper(), _KNOWN, 1, 0.85))
+    """Return the known variable that an unknown name resembles, or ""."""
+    if name in _KNOWN or name.startswith(("AWS_ENDPOINT_URL_", "ETCDPY_")):
+        return ""
+    matches = get_close_matches(name.upper(), _KNOWN, n=1, cutoff=0.85)
+    return matches[0] if matches else ""
 
 
 def _is_mistyped(name: str) -> bool:
@@ -209,9 +242,8 @@ def _is_mistyped(name: str) -> bool:
 def _read_machines(folder: Path, addresses: list[str]) -> dict[str, _Machine]:
     machines = {}
     for address in addresses:
-        last, current = (
-            folder / address / subfolder / "etcdpy.env" for subfolder in (GENERATED, "")
-        )
+        last = folder / address / GENERATED / "etcdpy.env"
+        current = folder / address / "etcdpy.env"
         if current.exists() and last.exists():
             read_settings(folder / address)  # an empty file is no edit
             machines[address] = _Machine(read_generated(last), read_text(current))
@@ -222,26 +254,34 @@ def _find_common_edits(
     machines: Mapping[str, _Machine], plan: Plan, shared: Mapping[str, str]
 ) -> dict[str, str]:
     """Return what was changed alike for all machines, unless the shared file has changed it too."""
-    edits_of_machines = []
+    if not machines:
+        return {}
+    edits_of_machines: list[set[tuple[str, str]]] = []
     for address, machine in machines.items():
-        last, current = map(variables.parse, machine)
+        last = variables.parse(machine.last)
+        current = variables.parse(machine.current)
         new = variables.parse(templates.render_settings(plan, address, shared))
-        edits_of_machines.append(
-            {
-                (name, current.get(name, ""))
-                for name in last | current
-                if current.get(name, "") != last.get(name, "") == new.get(name, "")
-                # What a single machine listens on, or names after itself, may be only its own.
-                and (len(machines) > 1 or not name.startswith("ETCD_LISTEN_"))
-                and not re.search(rf"(?<![\w.]){re.escape(address)}(?!\w)", current.get(name, ""))
-            }
-        )
-    return {
-        name: value
-        for name, value in sorted(set.intersection(*edits_of_machines) if edits_of_machines else ())
-        if not (_IDENTITY.fullmatch(name) or _is_mistyped(name) or name == "ETCD_JOIN")
-        and "\n" not in value  # the shared file has no place for a second line
-    }
+        edits: set[tuple[str, str]] = set()
+        for name in last | current:
+            value = current.get(name, "")
+            generated = last.get(name, "")
+            if value == generated or new.get(name, "") != generated:
+                continue
+            # What a single machine listens on, or names after itself, may be only its own.
+            if len(machines) == 1 and name.startswith("ETCD_LISTEN_"):
+                continue
+            if re.search(rf"(?<![\w.]){re.escape(address)}(?!\w)", value):
+                continue
+            edits.add((name, value))
+        edits_of_machines.append(edits)
+
+    common_edits = {}
+    for name, value in sorted(set.intersection(*edits_of_machines)):
+        if _IDENTITY.fullmatch(name) or _is_mistyped(name) or name == "ETCD_JOIN":
+            continue
+        if "\n" not in value:  # the shared file has no place for a second line
+            common_edits[name] = value
+    return common_edits
 
 
 def _find_lost_lines(
@@ -261,8 +301,9 @@ def _find_disputes(
     disputes = []
     for name in ACCESS:
         values = {address: own.get(name) or "unset" for address, own in settings.items()}
-        if name not in shared and len({*values.values()}) > 1:
-            disputes.append(f"{name} is " + ", ".join(f"{v} on {k}" for k, v in values.items()))
+        if name not in shared and len(set(values.values())) > 1:
+            listed = ", ".join(f"{value} on {address}" for address, value in values.items())
+            disputes.append(f"{name} is {listed}")
     return disputes
 
 

@@ -75,17 +75,15 @@ def render_settings(plan: Plan, address: str, shared: Mapping[str, str]) -> str:
     ]
     added = dict(shared)
     for title, values in sections.items():
-        chosen = {
-            f"ETCD_{name}": added.pop(f"ETCD_{name}", default) for name, default in values.items()
-        }
-        lines += [
-            "",
-            f"# {title}",
-            *(variables.render(*variable) for variable in chosen.items() if variable[1]),
-        ]
+        lines += ["", f"# {title}"]
+        for short_name, default in values.items():
+            name = f"ETCD_{short_name}"
+            value = added.pop(name, default)
+            if value:
+                lines.append(variables.render(name, value))
     if any(added.values()):
         lines += ["", "# From cluster.env in the cluster's folder."]
-        lines += [variables.render(*variable) for variable in added.items() if variable[1]]
+        lines += [variables.render(name, value) for name, value in added.items() if value]
     return "\n".join([*lines, ""])
 
 

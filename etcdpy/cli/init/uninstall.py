@@ -54,12 +54,15 @@ def _run(invocation: Invocation) -> int:
         for folder in _find_copies(settings):
             _remove_from(folder, cron.NAME, *_FOLDER_FILES)
         _remove_from(DROP_IN.parent, DROP_IN.name)
-        _remove(*[cron.PATH] * (not cron.is_foreign()), UNIT, PROFILE)
+        if not cron.is_foreign():
+            _remove(cron.PATH)
+        _remove(UNIT, PROFILE)
         _remove_from(command_links.DIRECTORY, *command_links.NAMES)
         service.systemctl("daemon-reload")
         own = [name for name, path in CREDENTIALS.items() if path.parent == Path(SECRETS)]
         # An interrupted installation may have left a secret in a temporary file.
-        _remove(*(Path(f"{path}.tmp") for path in (SETTINGS, *CREDENTIALS.values())), SETTINGS)
+        temporaries = [Path(f"{path}.tmp") for path in (SETTINGS, *CREDENTIALS.values())]
+        _remove(*temporaries, SETTINGS)
         _remove_from(Path(SECRETS), PREVIOUS, GENERATED, *own)
         _remove(CREDENTIALS["token"])
         if is_installed:
@@ -94,8 +97,9 @@ def _find_other_places(places: Mapping[str, str]) -> Iterator[str]:
     """Yield the variables that may lead to data which this command does not delete."""
     for name, value in places.items():
         path = Path(value)
-        is_own = name == "ETCD_DATA_DIR" and _is_in_state(path)
-        if not is_own and (path.is_file() or {*path.glob("*")} - {path / "lost+found"}):
+        if name == "ETCD_DATA_DIR" and _is_in_state(path):
+            continue
+        if path.is_file() or set(path.glob("*")) - {path / "lost+found"}:
             yield name
 
 
@@ -104,7 +108,7 @@ def _is_in_state(path: Path) -> bool:
 
 
 def _delete_data(places: Mapping[str, str]) -> None:
-    """Delete only what a member has written. Raises: ConfigError if that would be a part of it."""
+    """Delete only what a member has written. Raises: ConfigError if some of that would remain."""
     for name in _find_other_places(places):
         raise ConfigError(
             f"{name} is {places[name]}, so nothing was deleted. Delete that and its data by hand,"
@@ -112,8 +116,10 @@ def _delete_data(places: Mapping[str, str]) -> None:
         )
     entries = sorted(Path(STATE).glob("*"))
     folders = [path for path in entries if _DATA_NAME.fullmatch(path.name)]
-    if "ETCD_DATA_DIR" in places and _is_in_state(own := Path(places["ETCD_DATA_DIR"])):
-        folders.append(own)
+    if "ETCD_DATA_DIR" in places:
+        data_dir = Path(places["ETCD_DATA_DIR"])
+        if _is_in_state(data_dir):
+            folders.append(data_dir)
     for folder in filter(Path.is_dir, folders):
         member = folder / layout.MEMBER_NAME
         for path in (folder, member, *member.rglob("*")):

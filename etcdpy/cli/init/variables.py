@@ -107,7 +107,11 @@ def parse_as_written(text: str) -> dict[str, str]:
 
 def parse_environment(data: bytes) -> dict[str, str]:
     """Return the variables of a process, each of which ends with a null byte."""
-    return dict(assignment.partition("=")[::2] for assignment in os.fsdecode(data).split("\0"))
+    environment = {}
+    for assignment in os.fsdecode(data).split("\0"):
+        name, _, value = assignment.partition("=")
+        environment[name] = value
+    return environment
 
 
 def _unquote(value: str) -> str:
@@ -116,10 +120,10 @@ def _unquote(value: str) -> str:
     return value[1:-1] if value[0] == "'" else re.sub(rf"\\{_SPECIAL}", r"\1", value[1:-1])
 
 
-def compare(one: str, other: str) -> list[str]:
+def compare(first_text: str, second_text: str) -> list[str]:
     """Return the names of the variables that differ between two files."""
-    first = parse(one)
-    second = parse(other)
+    first = parse(first_text)
+    second = parse(second_text)
     return [name for name in first | second if first.get(name, "") != second.get(name, "")]
 
 
@@ -131,11 +135,11 @@ def merge(last: str, current: str, new: str) -> tuple[str, list[str]]:
     last_values = parse(last)
     values = parse(current)
     new_values = parse(new)
-    changed = [
-        name
-        for name in last_values | new_values
-        if values.get(name) == last_values.get(name) != new_values.get(name)
-    ]
-    text = assign(current, {name: new_values.get(name) for name in changed})
+    changes: dict[str, str | None] = {}
+    for name in last_values | new_values:
+        is_edited = values.get(name) != last_values.get(name)
+        if not is_edited and new_values.get(name) != last_values.get(name):
+            changes[name] = new_values.get(name)
+    text = assign(current, changes)
     merged = parse(text)
     return text, [name for name, value in new_values.items() if merged.get(name) != value]
