@@ -70,8 +70,10 @@ def choose_columns(
         if now_s - dropped.at_s < PINNED_S
     ]
     # One index from each group in turn, so that a narrow screen still shows every group.
-    wanted = chain(chain.from_iterable(zip_longest(*pinned)), range(ends[0], 0, -1)[:count])
-    return sorted([index for index in dict.fromkeys(wanted) if index][:count])
+    interleaved = chain.from_iterable(zip_longest(*pinned))
+    newest = range(ends[0], 0, -1)[:count]
+    wanted = [index for index in dict.fromkeys(chain(interleaved, newest)) if index]
+    return sorted(wanted[:count])
 
 
 def render_row(
