@@ -80,11 +80,11 @@ def rewrite(data_dir: DataDir, unique_stores: Sequence[str], *, keeps_places: bo
                 " restart this member once with --force-new-cluster instead"
             )
         has_places = keeps_places and level >= SELF_HEALING
-        for member in others if has_places else ():
-            _keep_place(start, member)
-        record_lost_stores(
-            tree, [*unique_stores, *(label_of(store_id) for store_id in stores if store_id)]
-        )
+        if has_places:
+            for member in others:
+                _keep_place(start, member)
+        labels = [label_of(store_id) for store_id in stores if store_id]
+        record_lost_stores(tree, [*unique_stores, *labels])
         rewritten = Rewritten(store.revision, far_above(store.revision), has_places)
         begin_new_history(store, tree, rewritten.new_revision)
         stored_membership.record_bumped_revision(tree, rewritten.new_revision)
