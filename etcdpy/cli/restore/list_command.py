@@ -61,8 +61,15 @@ def _rows_of(summary: _Summary) -> list[tuple[str, ...]]:
             f"{first.revision}-{last.revision}",
         )
         for first, last, state in spans
-    ] or [("no checkpoint", "-", "-", "-")]
-    encryption = "unknown" if key_id is None else f"key {key_id.hex()}" if key_id else "none"
+    ]
+    if not cells:
+        cells = [("no checkpoint", "-", "-", "-")]
+    if key_id is None:
+        encryption = "unknown"
+    elif key_id:
+        encryption = f"key {key_id.hex()}"
+    else:
+        encryption = "none"
     first_row = (catalog.timeline, *cells[0], size_text(size_bytes), encryption)
     return [first_row, *((catalog.timeline, *row, "", "") for row in cells[1:])]
 

@@ -68,11 +68,10 @@ class _Printer:
             entry = entry._replace(changes=[put for put in puts if put.key not in entry.marked])
         if entry.time_ms >= self._since_ms:
             for change in entry.changes:
-                self._print(
-                    json.dumps(self._json_of(entry, change))
-                    if self._is_json
-                    else _row(entry, change)
-                )
+                if self._is_json:
+                    self._print(json.dumps(self._json_of(entry, change)))
+                else:
+                    self._print(_row(entry, change))
 
     def _print(self, row: str) -> None:
         if self.is_empty and not self._is_json:

@@ -42,7 +42,8 @@ def choose(
     counted = set[Accident]()
     for size in (4 * limit, 40 * limit):  # some will turn out to change nothing
         candidates = [run for run in runs[:size] if run not in counted]
-        batch = {*candidates, *[part for run in candidates for part in run.parts][: 4 * limit]}
+        candidate_parts = [part for run in candidates for part in run.parts]
+        batch = {*candidates, *candidate_parts[: 4 * limit]}
         rehearsal.count(batch, os.fsencode(typed))
         counted |= batch
         if sum(run.is_worth_listing for run in runs[:size] if run.kind != Kind.REWRITTEN) >= limit:
@@ -50,7 +51,8 @@ def choose(
     runs = rank([run for run in runs if run.is_worth_listing])
     chosen = [run for run in runs if run in counted][:limit]
     parts = [part for run in runs for part in run.parts if part.is_worth_listing]
-    shown = {*chosen, *[part for part in parts if part in counted][: 2 * limit]}
+    counted_parts = [part for part in parts if part in counted]
+    shown = {*chosen, *counted_parts[: 2 * limit]}
     lines = [line for run in chosen for line in _lines_of(run) if line in shown]
     return lines[::-1], len(runs) + len(parts) - len(lines)
 
@@ -88,8 +90,10 @@ def suggest(accidents: list[Accident], typed: str, url: str, flags: list[str]) -
             else str(accident.first)
         )
         words = ["--from", url, "--overwritten" if accident.is_write else "--deleted", span, *flags]
-        words += ["--overwrite"] * accident.is_unfinished
-        words += ["--without-lease"] * (accident.kind is Kind.REVOKED)
+        if accident.is_unfinished:
+            words.append("--overwrite")
+        if accident.kind is Kind.REVOKED:
+            words.append("--without-lease")
         words = [*words, "--", prefix] if prefix.startswith("-") else [prefix, *words]
         yield escape_unprintable(_describe(accident, prefix))
         yield f"  ETCDCTL_API={accident.api[1]} etcdctl restore {' '.join(map(quote, words))}"
