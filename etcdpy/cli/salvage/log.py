@@ -149,7 +149,8 @@ class Log:
             self._source.report.add_problem(f"{path}: the log before this segment is incomplete")
             self._is_interrupted = True
         self._continue_at(header.last_index + 1, header.last_term)
-        self.commit = max(self.commit, header.hard_state[2])
+        _, _, commit = header.hard_state
+        self.commit = max(self.commit, commit)
         self.metadata = header.metadata
 
     def _read_frame(self, path: str, salt: bytes, data: bytes, frame: Frame) -> None:
@@ -159,7 +160,8 @@ class Log:
                 self.installed.add(index)
                 self._continue_at(min(self.commit, self.last_index, index) + 1, self._term)
                 self._continue_at(index + 1, term)
-                self.commit = max(self.commit, hard_state[2])
+                _, _, commit = hard_state
+                self.commit = max(self.commit, commit)
                 return
             if frame.kind != record.BATCH:
                 raise ValueError(f"unknown kind of frame {frame.kind}")
@@ -171,11 +173,12 @@ class Log:
         run = self._runs[-1] if self._runs else None
         is_adjacent = run is not None and (run.path, run.end) == (path, frame.offset)
         if entries:
-            first, last = entries[0][1], entries[-1][1]
+            first_term, first = entries[0][:2]
+            last_term, last = entries[-1][:2]
             is_adjacent = is_adjacent and first == self.last_index + 1
-            self._continue_at(first, entries[0][0])
+            self._continue_at(first, first_term)
             self.last_index = last
-            self._term = entries[-1][0]
+            self._term = last_term
             if run is not None and is_adjacent and run.end - run.offset < SPAN_BYTES:
                 run.end = frame.end
                 run.last = last
@@ -184,7 +187,8 @@ class Log:
         elif run is not None and is_adjacent:
             run.end = frame.end
         if state is not None and not self._is_interrupted:
-            self.commit = max(self.commit, state[2])
+            _, _, commit = state
+            self.commit = max(self.commit, commit)
 
     def _continue_at(self, index: int, term: int) -> None:
         """Make `index` the next entry. `term` is its term or that of the entry before it."""

@@ -156,10 +156,11 @@ def align(
                 elif isinstance(writes[0], LeaseRevoke) and only_deletes:
                     revokes = [*revokes[:1], step.index]
     candidates = writers + gaps + revokes
-    return (
-        Alignment(candidates[0], earliest, candidates[0] in gaps, len(candidates) == 1)
-        if candidates
-        else None
+    if not candidates:
+        return None
+    likeliest = candidates[0]
+    return Alignment(
+        likeliest, earliest, is_in_gap=likeliest in gaps, is_certain=len(candidates) == 1
     )
 
 

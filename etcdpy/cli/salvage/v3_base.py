@@ -149,7 +149,7 @@ class _Loader:
         else:
             base.is_complete = False
         if not base.is_complete:
-            base.state_index = base.index * has_state
+            base.state_index = base.index if has_state else 0
             base.index = 0
             base.term = 0
         return base

@@ -107,8 +107,10 @@ class V3Replay:
     def find_damaged(self, key: bytes) -> Found | None:
         """Return the current version of a key if its value is lost."""
         version = self.damaged.get(key)
-        entry = None if version is None else self.store.live.find(key)
-        return version if version and entry and mod_revision(entry) == version.revision else None
+        if version is None:
+            return None
+        entry = self.store.live.find(key)
+        return version if entry and mod_revision(entry) == version.revision else None
 
     def _steps_after(self, index: int, *, applies_levels: bool = False) -> Iterator[Step | Gap]:
         for item in self._log.read_after(index, self._base.term):

@@ -58,21 +58,24 @@ def found_in_file(path: str, record: Record) -> Found:
     return Found(revision, entry, path, offset, zlib.crc32(version))
 
 
-def keep_newest(newest: Newest, found: Found) -> None:
+def keep_newest(newest: Newest, added: Found) -> None:
     """Add a version. Of two with the same revision, the later one counts unless it is damaged."""
-    key = key_of(found.entry)
-    other = newest.get(key)
-    if other is not None:
-        is_first = found.revision == other.revision and found.is_damaged
-        if is_first or found.revision < other.revision:
-            found, other = other, found
-        if found.is_damaged:
-            olders = [version for version in (found.older, other, other.older) if version]
-            readable = [version for version in olders if not version.is_damaged]
-            found = found._replace(
-                older=max(readable, key=lambda version: version.revision, default=None)
-            )
-    newest[key] = found
+    key = key_of(added.entry)
+    known = newest.get(key)
+    if known is None:
+        newest[key] = added
+        return
+    is_damaged_copy = added.revision == known.revision and added.is_damaged
+    if is_damaged_copy or added.revision < known.revision:
+        kept, dropped = known, added
+    else:
+        kept, dropped = added, known
+    if kept.is_damaged:
+        olders = [version for version in (kept.older, dropped, dropped.older) if version]
+        readable = [version for version in olders if not version.is_damaged]
+        older = max(readable, key=lambda version: version.revision, default=None)
+        kept = kept._replace(older=older)
+    newest[key] = kept
 
 
 class Values:
