@@ -26,7 +26,6 @@ def _is_unsettled(tree: Tree, member_id: int) -> bool:
     own = next((member for member in listed if member.id == member_id), None)
     if own is None:
         return True
-    is_full = (
-        0 < stored_membership.cluster_size(tree) <= sum(not member.is_learner for member in listed)
-    )
+    voter_count = sum(not member.is_learner for member in listed)
+    is_full = 0 < stored_membership.cluster_size(tree) <= voter_count
     return own.is_learner and own.is_managed and not is_full

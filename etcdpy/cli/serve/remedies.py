@@ -105,9 +105,8 @@ _REMEDIES: Final[tuple[tuple[str, str | Callable[[str], str]], ...]] = (
 
 def find_remedy(error: str, config: Config | None = None) -> str:
     """Return what to do about an error, or "" if the error says all that is known."""
-    if config and (
-        port_match := re.match(r"listen tcp .*:(\d+): bind: address already in use", error)
-    ):
+    port_match = re.match(r"listen tcp .*:(\d+): bind: address already in use", error)
+    if config and port_match:
         return _for_taken_port(port_match[1], config)
     if config and not config.initial_cluster and "initial" in error:
         return ""  # the members come from discovery, and not from --initial-cluster
