@@ -31,7 +31,7 @@ class VersionCheck:
         self.states: dict[int, FileState] = {}
         self._versions = versions
         self._report = report
-        self._newest = {state.number for snapshot in snapshots[:1] for state in snapshot.manifest}
+        self._newest = {state.number for state in snapshots[0].manifest} if snapshots else set()
         for position, (info, manifest) in enumerate(snapshots[:2]):
             if position and any(self._is_removed(state) for state in manifest):
                 # This is normal after a start that had to skip a snapshot.
