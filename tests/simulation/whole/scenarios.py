@@ -7,6 +7,7 @@ from itertools import product
 
 from tests import robustness
 from tests.simulation.whole import advice, faults, holders, operator, passwords, v2_clients
+from tests.simulation.whole.ledger import markers_on
 from tests.simulation.whole.node import Node, wait_until
 from tests.simulation.whole.product import EVICT_AFTER_S
 from tests.simulation.whole.status_check import expect_check
@@ -215,6 +216,7 @@ async def _hit_many(world: World) -> None:
 
 async def force_new_cluster(world: World, node: Node) -> None:
     world.note("--force-new-cluster", node)
+    world.forced.add(node)
     for one in world.nodes:
         await one.stop()
     world.ledger.note_fork()
@@ -300,8 +302,24 @@ async def _remove_retired_standbys(world: World) -> None:
 
 
 async def _is_split_by_force(world: World) -> bool:
-    """Two members that a person has each forced or recovered can both serve, without complaints."""
-    if world.counts["--force-new-cluster"] + world.counts["recover"] < 2:
+    """Two members that a person has each forced or recovered can both serve, without complaints.
+
+    So can a forced member and a cluster that was founded beside it.
+    """
+    fork_count = world.counts["--force-new-cluster"] + world.counts["recover"]
+    if fork_count < 2 and not _is_founded_beside_forced_member(world):
         return False
     lists = [{one["ID"] for one in await world.list_members(node)} for node in world.nodes]
     return any(one and other and one.isdisjoint(other) for one, other in product(lists, lists))
+
+
+def _is_founded_beside_forced_member(world: World) -> bool:
+    """Return whether `--join` omits a forced member, and no listed machine has any of its writes.
+
+    A limit: empty members ask only the listed machines, and a forced member has no peers to dial.
+    """
+    if world.mode is not Mode.JOIN:
+        return False
+    listed_writes = set().union(*map(markers_on, world.founders))
+    unlisted_writes = set().union(*map(markers_on, world.forced - {*world.founders}))
+    return bool(unlisted_writes) and unlisted_writes.isdisjoint(listed_writes)

@@ -44,6 +44,7 @@ class World:
         self.nodes: list[Node] = []  # the cluster's machines
         self.retired: list[Node] = []  # its former machines, which keep their disks
         self.removed: set[Node] = set()  # those of them whose members an operator has removed
+        self.forced: set[Node] = set()  # the machines that have run with `--force-new-cluster`
         self.repair_counts: Counter[Node] = Counter()  # that procedures have caused
         self.ledger = Ledger(lambda: self.machines)
         #: Each gets every line that a member logs.

@@ -1,11 +1,12 @@
-"""A member that lists only itself, and starts first with an empty disk after its cluster grew."""
+"""Empty members whose flags do not list the members with data, as after their cluster grew."""
 
 import asyncio
 from unittest.mock import patch
 
 from tests.simulation.whole import operator
 from tests.simulation.whole.node import Node, wait_until
-from tests.simulation.whole.scenarios import create_cluster, finish
+from tests.simulation.whole.scenarios import create_cluster, finish, force_new_cluster
+from tests.simulation.whole.status_check import expect_check
 from tests.simulation.whole.system import bucket
 from tests.simulation.whole.violation import fail
 from tests.simulation.whole.world import PATIENCE_S, TOKEN_FILE, Mode, World
@@ -178,4 +179,25 @@ async def old_members_stop_no_cluster_that_a_person_ordered(seed: int) -> World:
     for token in ("first", "second"):  # the old members' cluster ID, and another
         await _restore(world, first, backup, token)
         await _check_keeps_serving(first)
+    return world
+
+
+async def empty_members_join_a_forced_standby_that_they_list(seed: int) -> World:
+    """The runbook's steps, with a standby that `--join` did not list before."""
+    world = World(seed, Mode.JOIN, 3)
+    voters = [*world.nodes]
+    standby = world.add_node()
+    world.configure()
+    await create_cluster(world)
+    await world.write(3)
+    await force_new_cluster(world, standby)
+    standby.start()
+    world.founders.append(standby)
+    world.configure()
+    for node in voters:
+        world.wipe(node)
+        node.start()
+    await world.expect_service(world.nodes, "with the forced member in --join")
+    await expect_check(world)
+    await finish(world)
     return world
