@@ -116,8 +116,10 @@ def auth_buckets(users: Users) -> dict[bytes, list[Item]]:
     for name, permissions in users.roles.items():
         granted = [
             auth_pb2.Permission(
-                permType=permission.grant, key=permission.key, range_end=permission.range_end
-            )  # type: ignore[arg-type]  # the number of an enum
+                permType=permission.grant,  # type: ignore[arg-type]  # the number of an enum
+                key=permission.key,
+                range_end=permission.range_end,
+            )
             for permission in permissions
         ]
         role = auth_pb2.Role(name=name, keyPermission=granted)
