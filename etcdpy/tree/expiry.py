@@ -39,22 +39,27 @@ class Expiry:
         renewal = None
         if node.expiration_ns is not None:
             self.remove(node, path)
-            if expiration_ns is not None and 0 < renewed_ns < expiration_ns:
-                renewal = (expiration_ns, renewed_ns) if self.outages.synced_ns else None
+            if (
+                expiration_ns is not None
+                and 0 < renewed_ns < expiration_ns
+                and self.outages.synced_ns  # 0 while no key is spared
+            ):
+                renewal = (expiration_ns, renewed_ns)
         node.expiration_ns = expiration_ns
         node.renewal = renewal
         if expiration_ns is not None:
             self._order.add((expiration_ns, path))
 
     def postpone(self, node: Node, path: bytes) -> bool:
-        """Put a popped node back with the time that outages took; return whether there is any."""
+        """Put a popped node back if outages have delayed its expiry, and return whether so."""
         if node.renewal is None or node.expiration_ns is None:
             return False
         renewal = self.outages.extend(node.expiration_ns, node.renewal)
-        if renewal[0] == node.due_ns:
+        due_ns, _ = renewal
+        if due_ns == node.due_ns:
             return False
         node.renewal = renewal
-        self._order.add((renewal[0], path))
+        self._order.add((due_ns, path))
         return True
 
     def remove_below(self, prefix: bytes) -> None:
@@ -66,8 +71,9 @@ class Expiry:
         if not self._order:
             return None
         entry: tuple[int, bytes] = self._order.pop(0)  # faster than checking it first
-        if entry[0] <= now_ns:
-            return entry[1]
+        due_ns, path = entry
+        if due_ns <= now_ns:
+            return path
         self._order.add(entry)
         return None
 

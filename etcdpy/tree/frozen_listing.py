@@ -148,8 +148,12 @@ class FrozenListing:
         above = b"" if path == b"/" else path
         names = list(children)
         if self._tree.index != self.index:
-            noted = [name for layer in self._layers() for name in layer.directories.get(above, ())]
-            names.extend({name: None for name in noted if name not in children})
+            removed_names: dict[bytes, None] = {}  # an ordered set
+            for layer in self._layers():
+                for name in layer.directories.get(above, ()):
+                    if name not in children:
+                        removed_names[name] = None
+            names.extend(removed_names)
         if self._is_sorted:
             if len(names) > _RUN_MAX:
                 return _sort_in_runs(names), children, above
@@ -169,9 +173,10 @@ class FrozenListing:
             if node is None or node.modified_index > self.index:
                 return None, None  # the node did not exist yet
             return as_read(view(node, above + b"/" + name, self._now_ns)), node
-        was = old.view
-        shown = as_read(was._replace(ttl_s=ttl_s(was.expiration_ns, self._now_ns)))
-        if was.is_dir and old.directory is None:  # only its TTL has changed
+        old_view = old.view
+        ttl = ttl_s(old_view.expiration_ns, self._now_ns)
+        shown = as_read(old_view._replace(ttl_s=ttl))
+        if old_view.is_dir and old.directory is None:  # only its TTL has changed
             return shown, node
         return shown, old.directory
 
@@ -187,6 +192,7 @@ class FrozenListing:
                     return None
                 earliest = old
             elif old.view.created_index == earliest.view.created_index:
+                # The directory's TTL changed first. A later layer has its node if it was removed.
                 earliest = OldValue(earliest.view, old.directory)
             if earliest.directory is not None or not earliest.view.is_dir:
                 return earliest

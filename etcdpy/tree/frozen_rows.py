@@ -60,7 +60,8 @@ class FrozenRows:
             if self._listing.is_invalidated:
                 raise TooManyChangesError
             if shown is None:
-                depth -= not has_children  # the end of a directory, unless it is a pause
+                if not has_children:  # the end of a directory, rather than a pause
+                    depth -= 1
                 continue
             key, value, _, expiration_ns, _, modified, created = shown
             if depth == 1:
@@ -69,7 +70,8 @@ class FrozenRows:
                 name = key.rpartition(b"/")[2]
                 yield (NODE, depth, name, value, modified, created, expiration_ns)
                 count += 1
-            depth += has_children
+            if has_children:
+                depth += 1
         for event in self._events:
             yield event_row(event)
         yield (END, count, 0, len(self._events))

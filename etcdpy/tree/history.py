@@ -25,12 +25,13 @@ from etcdpy.tree.paths import below
 from etcdpy.tree.watch import STEP_BYTES_MAX, Watcher, values_of
 
 EVENTS_MAX: Final = 1000  # as in etcd; clients rely on the size of this window
-#: Values above the first size are dropped, oldest first, while they exceed the second together.
+#: A value above this size is large.
 SMALL_BYTES_MAX: Final = 16 * 1024
+#: Large values are dropped, oldest first, while their total size exceeds this.
 LARGE_BYTES_MAX: Final = 32 * 1024 * 1024
 #: Only this much of a value counts in a checksum, so that a thousand cannot block the event loop.
 CHECKED_BYTES_MAX: Final = 64 * 1024
-#: So few events are searched directly, which spares a client that keeps up the cost of indexing.
+#: Up to this many events are searched directly, so a client that keeps up causes no indexing.
 PLAIN_SEARCH_COUNT_MAX: Final = 16
 #: One search indexes no more events than this, so that deep paths cannot block the event loop.
 INDEXING_COUNT_MAX: Final = 200
@@ -65,7 +66,8 @@ class History:
         self._first_unindexed = 0
         self._large: dict[int, int] = {}  # the size of the large values by index, oldest first
         self._large_bytes = 0
-        self._checksums: dict[int, tuple[int, int]] = {}  # with the size, of the dropped values
+        # For each event whose value was dropped, by index: the CRC-32 and size of `_checked_bytes`.
+        self._checksums: dict[int, tuple[int, int]] = {}
         for event in events:
             self.append(event)
 
@@ -90,9 +92,9 @@ class History:
                 self._checksums.pop(oldest.index, None)
         value = event.node.value
         prev = event.prev_node
-        if (value and len(value) > SMALL_BYTES_MAX) or (
-            prev is not None and prev.value and len(prev.value) > SMALL_BYTES_MAX
-        ):
+        prev_value = None if prev is None else prev.value
+        is_large = value is not None and len(value) > SMALL_BYTES_MAX
+        if is_large or (prev_value is not None and len(prev_value) > SMALL_BYTES_MAX):
             self._add_large(event)
 
     def _add_large(self, event: Event) -> None:
@@ -107,8 +109,9 @@ class History:
             self._drop_values(index - event.index - 1)
         self._large[event.index] = size
 
-    def _drop_values(self, at: int) -> None:
-        event = self._events[at]
+    def _drop_values(self, position: int) -> None:
+        """Drop the large values of an event. `position` counts from the end: -1 is the newest."""
+        event = self._events[position]
         node = event.node
         prev = event.prev_node
         if _large_size(node):
@@ -117,12 +120,15 @@ class History:
             node = node._replace(value=None)
         if prev is not None and _large_size(prev):
             prev = prev._replace(value=None)
-        self._events[at] = event._replace(node=node, prev_node=prev)
+        self._events[position] = event._replace(node=node, prev_node=prev)
 
     def whole_events(self) -> list[Event]:
         """Return the events after the last one that has lost a value, for formats before 9."""
         events = list(self._events)
-        first = max((at + 1 for at, event in enumerate(events) if not is_whole(event)), default=0)
+        first = 0
+        for position, event in enumerate(events):
+            if not is_whole(event):
+                first = position + 1
         return events[first:]
 
     def add_to_checksum(self, event: Event, checksum: int) -> int:
@@ -130,7 +136,8 @@ class History:
         dropped = self._checksums.get(event.index)
         if dropped is None:
             return int(crc32(_checked_bytes(event.node), checksum))
-        return int(crc32_combine(checksum, dropped[0], dropped[1]))
+        dropped_checksum, dropped_bytes = dropped
+        return int(crc32_combine(checksum, dropped_checksum, dropped_bytes))
 
     def covers(self, path: bytes, since: int, index: int, node: Node | None) -> bool:
         """Return whether no event for a watch on `path` from `since` on has left the history.
@@ -143,7 +150,7 @@ class History:
             return True  # the client has seen this very version, so no restore has undone it
         if not 0 < self.first_marked <= since:
             return False
-        # A file is its own proof, also if its many siblings have been folded into a floor.
+        # A file's own index shows that it is unchanged, even if its mark was folded into a floor.
         is_unchanged = node is not None and node.children is None and node.modified_index < since
         return is_unchanged or self.marks.last_index(path) < since
 
@@ -193,7 +200,8 @@ class History:
         oldest = index - len(self._events) + 1
         if since > index:
             return True
-        if not (self.covers(path, since, index, node) or self._has_successor(path, since - 1)):
+        is_covered = self.covers(path, since, index, node)
+        if not is_covered and not self._has_successor(path, since - 1):
             raise _cleared(oldest, since, index)
         first = self._find_search_start(path, since, oldest)
         is_stream = watcher.is_stream
@@ -250,7 +258,10 @@ def _matches(event: Event, path: bytes, prefix: bytes | None, *, is_stream: bool
     """
     key = event.node.key
     if prefix is not None and key.startswith(prefix):
-        return not is_stream or key.find(b"/_", len(prefix) - 1) < 0
+        if not is_stream:
+            return True
+        is_hidden = key.find(b"/_", len(prefix) - 1) >= 0
+        return not is_hidden
     if key == path:
         return True
     return event.node.is_dir and event.action in REMOVALS and path.startswith(below(key))

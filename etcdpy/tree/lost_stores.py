@@ -29,13 +29,18 @@ def is_any_lost(tree: Tree, store_ids: Iterable[bytes]) -> bool:
     """Return whether one of these stores may be in the list. An empty ID is an unknown one."""
     lost = find_lost_stores(tree)
     labels = [label_of(store_id) for store_id in store_ids]
-    return bool(lost) and any("" in lost or not label or label in lost for label in labels)
+    if not lost or not labels:
+        return False
+    if "" in lost or "" in labels:  # an unknown store may be any store
+        return True
+    return any(label in lost for label in labels)
 
 
 def record_lost_stores(tree: Tree, labels: Sequence[str]) -> None:
     """Add to the list during a recovery, without an event or an index increment."""
     if labels:
-        value = ",".join(sorted({*find_lost_stores(tree), *labels})).encode()
+        all_labels = {*find_lost_stores(tree), *labels}
+        value = ",".join(sorted(all_labels)).encode()
         parent = tree.find_node(CLUSTER_ROOT)
         assert parent is not None
         create_with_parents(parent, [_NAME], tree.index).value = value

@@ -45,7 +45,10 @@ class Node:
     @property
     def due_ns(self) -> int:
         """When a node with a TTL is removed, unless a new outage postpones that."""
-        return (self.expiration_ns or 0) if self.renewal is None else self.renewal[0]
+        if self.renewal is None:
+            return self.expiration_ns or 0
+        due_ns, _ = self.renewal
+        return due_ns
 
 
 def new_directory(index: int) -> Node:
@@ -71,8 +74,11 @@ def view(node: Node, path: bytes, now_ns: int) -> NodeView:
     expiration_ns = node.expiration_ns
     is_dir = node.children is not None
     ttl = 0 if expiration_ns is None else ttl_s(expiration_ns, now_ns)
-    if ttl < 1 and node.renewal is not None and (ttl or node.renewal[0] != expiration_ns):
-        ttl = 1  # it outlasts an outage, and SkyDNS would read a negative number as unsigned
+    if ttl < 1 and node.renewal is not None:
+        due_ns, _ = node.renewal
+        # A renewed node can outlast an outage, and SkyDNS would read a negative TTL as unsigned.
+        if ttl < 0 or due_ns != expiration_ns:
+            ttl = 1
     value = None if is_dir else node.value
     return NodeView(
         path, value, is_dir, expiration_ns, ttl, node.modified_index, node.created_index
@@ -97,7 +103,8 @@ def walk(
     `order` is called with a directory's names when the walk enters it. If it copies them, as `list`
     and `sorted` do at 8 bytes per name, nodes may be added and removed during the walk.
     """
-    opened = [(top.children or {}, iter(order(top.children or {})))]
+    top_children = top.children or {}
+    opened = [(top_children, iter(order(top_children)))]
     while opened:
         children, names = opened[-1]
         depth = len(opened)
@@ -181,7 +188,8 @@ def create_with_parents(node: Node, names: list[bytes], index: int) -> Node:
         node.children[name] = directory
         node = directory
     assert node.children is not None
-    file = node.children[names[-1]] = Node(b"", None, index)
+    file = Node(b"", None, index)
+    node.children[names[-1]] = file
     return file
 
 

@@ -63,9 +63,13 @@ class PastEventPaths:
         sizes = {directory: len(below) for directory, below in children.items()}
         for directory in filter(None, reversed(sizes)):
             sizes[directory.rpartition(b"/")[0]] += sizes[directory]
-        # A directory's width counts by the share that its children have in all marks below it. An
-        # ancestor of a deep and busy tree thus comes late, which spares the quiet paths beside it.
-        ranked = sorted(filter(None, sizes), key=lambda at: -(len(children[at]) ** 2) / sizes[at])
+        # A directory's weight is the number of its children, times their share of all marks below
+        # it. An ancestor of a deep and busy tree thus comes late, which spares its quiet paths.
+        weights: dict[bytes, float] = {}
+        for directory in filter(None, sizes):
+            child_count = len(children[directory])
+            weights[directory] = child_count * child_count / sizes[directory]
+        ranked = sorted(weights, key=weights.__getitem__, reverse=True)
         for directory in ranked:
             if len(marks) - 1 <= len(paths) // 2:  # without the root's mark
                 break
@@ -77,4 +81,4 @@ class PastEventPaths:
                 del marks[path]
                 floors.pop(path, None)
                 if path in children:
-                    dropped += children.pop(path)
+                    dropped += children.pop(path)  # this loop visits them too

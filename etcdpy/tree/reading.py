@@ -57,8 +57,10 @@ def may_have_changed_below(tree: Tree, path: bytes, index: int) -> bool:
     if index >= tree.index:
         return False
     known_count = len(tree.history) - (tree.index - index)
+    if known_count < 0:  # some events after `index` have left the history
+        return True
     prefix = below(path)
-    return known_count < 0 or any(
+    return any(
         not event.is_refresh and event.node.key.startswith(prefix)
         for event in islice(tree.history, known_count, None)
     )

@@ -118,13 +118,22 @@ class Capture:
         outages = tree.expiry.outages
         marks = tree.history.marks
         return (
-            *(HEADER, EXTENDED_VERSION, tree.index, tree.stats.counts()),
-            *(outages.synced_ns, tuple(outages.gaps), tree.history.first_marked),
-            *(tuple(marks.marks.items()), tuple(marks.floors.items())),
+            HEADER,
+            EXTENDED_VERSION,
+            tree.index,
+            tree.stats.counts(),
+            outages.synced_ns,
+            tuple(outages.gaps),
+            tree.history.first_marked,
+            tuple(marks.marks.items()),
+            tuple(marks.floors.items()),
         )
 
     def _with_renewal(self, row: SnapshotRow, renewal: tuple[int, int]) -> SnapshotRow:
-        """A restore can write a tree at a lower level than the one that it had."""
+        """Add `renewal` to a node's row, unless the snapshot's feature level has no such field.
+
+        That happens when a restore writes a tree at a lower level than the one that it had.
+        """
         return (*row, renewal) if self._is_extended else row
 
     def _changes(self) -> Iterator[SnapshotRow]:

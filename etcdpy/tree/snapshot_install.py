@@ -42,9 +42,11 @@ def replace_state(tree: Tree, other: Tree) -> MissedEvents:
     events = []
     incomplete = PastEventPaths()
     for event in tree.history:
-        if event.index >= missed and is_whole(event):
+        if event.index < missed:
+            continue
+        if is_whole(event):
             events.append(event)
-        elif event.index >= missed:
+        else:
             incomplete.add(event)
     cut = []
     for watcher in list(tree.hub.watchers()):

@@ -93,14 +93,18 @@ class Restorer:
         if self._phase != END:
             raise self._damage("the end row is missing")
         if self._change_count:
-            noted = dict.fromkeys(self._expirations)
-            self._expirations = [(at, path) for at, path in noted if self._still_expires(at, path)]
+            # The changes may have repeated an expiration, replaced it or removed its node.
+            distinct = dict.fromkeys(self._expirations)
+            self._expirations = [
+                (due_ns, path) for due_ns, path in distinct if self._still_expires(due_ns, path)
+            ]
         self._usage.sweep(self._node_count + self._change_count)
         self._tree.expiry = Expiry(self._expirations)
         self._tree.expiry.outages = self._outages
-        history = self._tree.history = History(self._events)
+        history = History(self._events)
         history.marks = self._marks
         history.first_marked = self._first_marked
+        self._tree.history = history
         return self._tree
 
     def _damage(self, reason: str) -> ContentError:
@@ -121,7 +125,7 @@ class Restorer:
         _check_ints(index, *counts)
         if len(counts) != len(STAT_NAMES):
             raise ValueError(f"{len(counts)} counters instead of {len(STAT_NAMES)}")
-        if not 0 <= min(index, *counts) <= max(index, *counts) <= _COUNT_MAX:
+        if min(index, *counts) < 0 or max(index, *counts) > _COUNT_MAX:
             raise ValueError("the index or a counter is out of range")
         self._tree.index = index
         self._tree.stats = Stats(*counts)
@@ -153,7 +157,8 @@ class Restorer:
         assert siblings is not None
         if name in siblings:
             raise ValueError(f"duplicate node name {go_value(name)}")
-        node = siblings[name] = _node_of(value, modified, created, expiration_ns)
+        node = _node_of(value, modified, created, expiration_ns)
+        siblings[name] = node
         if len(row) != 7:
             _renew(node, row[7])
         self._node_count += 1
@@ -207,9 +212,10 @@ class Restorer:
         if previous is not None:
             if node is not None and node.children is not None and previous.children is not None:
                 # An updated directory keeps its children, which the rows do not repeat.
-                node.children, previous.children = previous.children, None
-            # A removal, or a file that replaces a directory before that directory's REMOVED row.
+                node.children = previous.children
+                previous.children = None
             elif node is None or previous.children is not None:
+                # A removal, or a file that replaces a directory before its REMOVED row.
                 del siblings[name]
             if is_counted:
                 self._usage.remove(name, previous, self._tree.index)
@@ -251,7 +257,8 @@ def _check_ints(*values: object) -> None:
 
 
 def _node_of(value: Any, modified: Any, created: Any, expiration_ns: Any) -> Node:
-    if not type(modified) is type(created) is int:
+    are_ints = type(modified) is type(created) is int
+    if not are_ints:
         _check_ints(modified, created)
     if value is not None and type(value) is not bytes:
         raise ValueError(f"a node has the invalid value {go_value(value)}")

@@ -102,14 +102,19 @@ def cluster_size(tree: Tree) -> int:
 
 def _children_at(tree: Tree, path: bytes) -> dict[bytes, Node]:
     node = tree.find_node(path)
-    return {} if node is None else node.children or {}
+    if node is None:
+        return {}
+    return node.children or {}
 
 
 def find_store_id(tree: Tree, member_id: int) -> bytes:
     """Return the store ID that a member has published, or b"". Older releases publish none."""
     node = tree.find_node(_path_of(member_id) + b"/" + ATTRIBUTES)
+    if node is None:
+        return b""
     with suppress(ValueError, TypeError):
-        return bytes.fromhex(_read_fields(node.value).get("store", "") if node else "")
+        fields = _read_fields(node.value)
+        return bytes.fromhex(fields.get("store", ""))
     return b""
 
 
@@ -271,8 +276,10 @@ def check_membership(tree: Tree) -> None:
 def add_member(tree: Tree, member: Member, now_ns: int) -> MembershipFailure | None:
     """Add `member` without its attributes, unless its ID or one of its peer URLs is in use."""
     existing = _member_or_failure(tree, member.id)
+    if isinstance(existing, Member):
+        return MembershipFailure.ID_EXISTS
     if existing is not MembershipFailure.ID_NOT_FOUND:
-        return MembershipFailure.ID_EXISTS if isinstance(existing, Member) else existing
+        return existing
     if _shares_a_url(tree, member):
         return MembershipFailure.PEER_URL_EXISTS
     _write(tree, CommandKind.CREATE, member, now_ns)
@@ -290,8 +297,10 @@ def join_member(
         return MembershipFailure.ID_EXISTS
     if any(url in member.peer_urls for other in others for url in other.peer_urls):
         return MembershipFailure.PEER_URL_EXISTS
-    if replaces and (failure := remove_member(tree, replaces, now_ns, Removal.REPLACED)):
-        return failure
+    if replaces:
+        failure = remove_member(tree, replaces, now_ns, Removal.REPLACED)
+        if failure is not None:
+            return failure
     _write(tree, CommandKind.CREATE, member, now_ns)
     apply(tree, publish(member.id, member.name, member.client_urls, now_ns, store_id))
     return None
@@ -331,7 +340,8 @@ def move_member(
         if other.id == member_id or kept == other.peer_urls:
             continue
         if not kept:
-            kept, vacated = vacated, ()
+            kept = vacated
+            vacated = ()
         if not kept:
             return MembershipFailure.PEER_URL_EXISTS
         changed.append(replace(other, peer_urls=kept, is_displaced=True))

@@ -56,4 +56,5 @@ def record_lineage(tree: Tree, timelines: Sequence[str]) -> None:
 
 
 def _encode(timelines: Sequence[str]) -> bytes:
-    return " ".join(list(dict.fromkeys(timelines))[-_LINEAGE_LENGTH:]).encode()
+    distinct = list(dict.fromkeys(timelines))
+    return " ".join(distinct[-_LINEAGE_LENGTH:]).encode()

@@ -126,8 +126,9 @@ class Tree:
         if depth == len(names):
             if node.children is not None:
                 self.stats.sets_fail += 1
-                code, cause = (ROOT_READ_ONLY, ROOT) if path in READ_ONLY else (NOT_A_FILE, path)
-                raise EtcdError(code, cause, self.index)
+                if path in READ_ONLY:
+                    raise EtcdError(ROOT_READ_ONLY, ROOT, self.index)
+                raise EtcdError(NOT_A_FILE, path, self.index)
             prev = view(node, path, command.now_ns)
             if is_refresh:
                 value = node.value
@@ -135,7 +136,8 @@ class Tree:
             self.stats.sets_fail += 1
             raise unreachable(node, depth, names, self.index)
         self.stats.sets_success += 1
-        index = self.index = self.index + 1
+        index = self.index + 1
+        self.index = index
         if prev is None:
             node = self._create_with_parents(node, names, depth)
         shown = self._write_new(node, path, value, command)
@@ -162,7 +164,8 @@ class Tree:
             self.stats.sets_fail += 1
             raise unreachable(node, depth, names, self.index)
         self.stats.create_success += 1
-        index = self.index = self.index + 1
+        index = self.index + 1
+        self.index = index
         node = self._create_with_parents(node, names, depth)
         shown = self._write_new(node, path, command.value, command)
         return self._publish(Event(CREATE, shown, None, index))
@@ -277,14 +280,16 @@ class Tree:
             names = path[1:].split(b"/")
             siblings = get_siblings(self.root, names)
             node = siblings[names[-1]]
-            if not expiry.postpone(node, path):
+            if expiry.postpone(node, path):
+                postponed_count += 1
+                if expiry.journal is not None:
+                    # Only a running capture sees this event, so that it records the new renewal.
+                    shown = view(node, path, now_ns)
+                    expiry.journal.append(Event(UPDATE, shown, None, 0, is_refresh=True))
+            else:
                 self.stats.expire_count += 1
                 del siblings[names[-1]]
                 events.append(self._publish_removal(EXPIRE, node, path, names, now_ns))
-                continue
-            postponed_count += 1
-            if expiry.journal is not None:
-                expiry.journal.append(Event(UPDATE, view(node, path, now_ns), None, 0, True))
         return events
 
     # Watching
@@ -361,7 +366,8 @@ class Tree:
         now_ns = command.now_ns
         prev = view(node, path, now_ns)
         is_refresh = command.is_refresh
-        index = self.index = self.index + 1
+        index = self.index + 1
+        self.index = index
         is_same = is_refresh or value == node.value
         self.expiry.move(node, path, command.expiration_ns or None, now_ns if is_same else 0)
         if node.children is None:
@@ -380,7 +386,8 @@ class Tree:
         self, action: str, node: Node, path: bytes, names: list[bytes], now_ns: int
     ) -> Event:
         """Remove `node` and its descendants, and notify their watchers."""
-        del get_siblings(self.root, names)[names[-1]]
+        siblings = get_siblings(self.root, names)
+        del siblings[names[-1]]
         if node.expiration_ns is not None:
             self.expiry.remove(node, path)
         return self._publish_removal(action, node, path, names, now_ns)
@@ -390,7 +397,8 @@ class Tree:
     ) -> Event:
         """Finish the removal of a node that has left its directory and the expiry index."""
         prev = view(node, path, now_ns)
-        index = self.index = self.index + 1
+        index = self.index + 1
+        self.index = index
         shown = NodeView(path, None, prev.is_dir, None, 0, index, node.created_index)
         event = Event(action, shown, prev, index)
         if node.children and (self.hub.count or self.expiry):

@@ -79,7 +79,8 @@ class TreeSize:
         self.keys -= 1
         self.size_bytes -= len(name) + len(node.value)
         if node.children:
-            removal = self._last = _Removal(index)
+            removal = _Removal(index)
+            self._last = removal
             self._deferred.append((removal, node.children))
             self.sweep(INLINE_SWEEP_NODES_MAX)
 
@@ -102,7 +103,10 @@ class TreeSize:
         oldest_index = self._old_values.oldest_index
         deferred = self._deferred
         garbage = self._garbage
-        while deferred and (oldest_index is None or deferred[0][0].index <= oldest_index):
+        while deferred:
+            removal, _ = deferred[0]
+            if oldest_index is not None and removal.index > oldest_index:
+                break  # a listing that was opened before this removal still needs its nodes
             garbage.append(deferred.popleft())
         left = nodes_max
         while garbage and left > 0:

@@ -18,7 +18,8 @@ STEP_BYTES_MAX = 256 * 1024
 def values_of(event: Event) -> tuple[bytes, bytes]:
     """Return the new and the previous value of an event. A missing one is empty."""
     prev = event.prev_node
-    return event.node.value or b"", b"" if prev is None else prev.value or b""
+    prev_value = None if prev is None else prev.value
+    return (event.node.value or b"", prev_value or b"")
 
 
 class Watcher:
@@ -72,10 +73,10 @@ class Watcher:
         pending = self._pending
         if pending is not None and len(pending) > 1:
             size = 0
-            for at, event in enumerate(pending):
+            for position, event in enumerate(pending):
                 if size >= STEP_BYTES_MAX:
-                    self._pending = pending[at:]
-                    return pending[:at]
+                    self._pending = pending[position:]
+                    return pending[:position]
                 size += sum(map(len, values_of(event)))
         return self.take()
 
@@ -96,7 +97,8 @@ class Watcher:
         if self._pending is None:
             self._pending = [event]
             return True
-        if len(self._pending) >= (2 * PENDING_MAX if self.is_late else PENDING_MAX):
+        count_max = 2 * PENDING_MAX if self.is_late else PENDING_MAX
+        if len(self._pending) >= count_max:
             return False
         self._pending.append(event)
         return True
@@ -112,7 +114,7 @@ class WatchHub:
     __slots__ = ("_by_path", "count", "ready")
 
     def __init__(self) -> None:
-        # in order of arrival; no group is empty
+        # The watchers of each path, in order of arrival. A path without watchers has no entry.
         self._by_path: dict[bytes, dict[Watcher, None]] = {}
         self.count = 0
         self.ready: dict[Watcher, None] = {}
@@ -163,12 +165,12 @@ class WatchHub:
         hidden = key.rfind(b"/_")  # watchers on ancestors up to this offset do not see the key
         if hidden < 0 and b"/" in by_path:
             self._deliver(by_path[b"/"], event, is_everyone=False)
-        cut = key.find(b"/", max(hidden, 0) + 1)
-        while cut > 0:
-            watchers = by_path.get(key[:cut])
+        ancestor_end = key.find(b"/", max(hidden, 0) + 1)
+        while ancestor_end > 0:
+            watchers = by_path.get(key[:ancestor_end])
             if watchers is not None:
                 self._deliver(watchers, event, is_everyone=False)
-            cut = key.find(b"/", cut + 1)
+            ancestor_end = key.find(b"/", ancestor_end + 1)
         watchers = by_path.get(key)
         if watchers is not None:
             self._deliver(watchers, event, is_everyone=True)
