@@ -173,7 +173,8 @@ def _entries(rows: Any) -> tuple[Entry, ...]:
         if type(row) is not tuple or len(row) != 4:
             raise _malformed("an entry must have four fields")
         term, index, kind, data = row
-        if not type(term) is type(index) is type(kind) is int or term < 0 or index < 0:
+        are_ints = type(term) is type(index) is type(kind) is int
+        if not are_ints or term < 0 or index < 0:
             raise _malformed("an entry's term, index or kind is not an unsigned integer")
         if kind not in _ENTRY_KINDS:
             raise _malformed("unknown entry kind")

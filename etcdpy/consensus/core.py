@@ -60,9 +60,9 @@ class Ready:
         """Take the output that has accumulated in `state`."""
         self.soft_state: SoftState | None = None  # None if unchanged
         if _has_soft_state_changed(state):
-            self.soft_state = state.reported_soft_state = SoftState(
-                state.leader_id, state.role, state.is_removed, state.quarantine
-            )
+            soft_state = SoftState(state.leader_id, state.role, state.is_removed, state.quarantine)
+            self.soft_state = soft_state
+            state.reported_soft_state = soft_state
         # False if only the commit index changed and no configuration change became committed. That
         # index need not be written, because a restarted member learns it again from the leader.
         self.must_persist = must_persist
@@ -70,7 +70,8 @@ class Ready:
         self.entries: Sequence[Entry] = ()  # to append, replacing any entries at the same indexes
         if must_persist:
             self.entries = state.log.unstable[:]
-            if (hard_state := state.hard_state) != state.persisted_hard_state or state.is_sync_due:
+            hard_state = state.hard_state
+            if hard_state != state.persisted_hard_state or state.is_sync_due:
                 self.hard_state = hard_state
                 state.is_sync_due = False
         self.snapshot = state.log.pending_snapshot  # to install, replacing the whole log
@@ -277,16 +278,17 @@ class Raft:
             return True
         if state.is_append_due or self._must_persist() or _has_soft_state_changed(state):
             return True
-        # Each guard saves a call after nearly every batch.
+        # Each condition below starts with a cheap test that saves a call after nearly every batch.
         log = state.log
+        if log.applying < log.commit and log.has_committed:
+            return True
+        if state.reads_waiting and reads.is_flush_due(state):
+            return True
         may_have_lost = state.unsettled_term < state.term and state.unsettled
         has_proposals = state.queued or state.queued_changes or may_have_lost
-        return bool(
-            (log.applying < log.commit and log.has_committed)
-            or (state.reads_waiting and reads.is_flush_due(state))
-            or (has_proposals and proposals.is_flush_due(state))
-            or (state.role is not LEADER and len(state.voters) == 1 and election.is_alone(state))
-        )
+        if has_proposals and proposals.is_flush_due(state):
+            return True
+        return state.role is not LEADER and len(state.voters) == 1 and election.is_alone(state)
 
     def ready(self) -> Ready:
         """Return the state to persist and the messages to send in this round.
@@ -299,8 +301,10 @@ class Raft:
         may_have_lost = state.unsettled_term < state.term and state.unsettled
         if state.queued or state.queued_changes or may_have_lost:
             proposals.flush(state)
-        if state.reads_waiting and reads.flush(state):
-            replication.send_heartbeats(state)
+        if state.reads_waiting:
+            has_round_started = reads.flush(state)
+            if has_round_started:
+                replication.send_heartbeats(state)
         if state.is_append_due:
             replication.flush(state)
         return Ready(state, self._must_persist())
@@ -330,7 +334,11 @@ class Raft:
         hard_state = ready.hard_state
         if hard_state is not None:
             state.persisted_hard_state = hard_state
-            if not state.leader_id and (hard_state.term, hard_state.vote) == (state.term, state.id):
+            if (
+                not state.leader_id
+                and hard_state.term == state.term
+                and hard_state.vote == state.id
+            ):
                 election.own_vote_persisted(state)
 
     def take_committed(self) -> list[Entry]:

@@ -80,7 +80,8 @@ class Driver:
         Raises: FatalError if the state that `storage` recovered is inconsistent.
         """
         self._config = raft_config
-        limits = self._internal_limits = raft_config.queued_count_max, raft_config.queued_bytes_max
+        limits = (raft_config.queued_count_max, raft_config.queued_bytes_max)
+        self._internal_limits = limits
         self._client_limits = tuple(limit - limit // INTERNAL_RESERVE_DIVISOR for limit in limits)
         self._storage = storage
         self._applier = applier
@@ -199,8 +200,9 @@ class Driver:
 
     def step(self, message: Message) -> None:
         """Queue a validated peer message, or drop it if the queue is full."""
-        is_taken = self._is_stopped or self._leadership_probe.intercept(message)
-        if not is_taken and len(self._inbox.messages) < MESSAGES_COUNT_MAX:
+        if self._is_stopped or self._leadership_probe.intercept(message):
+            return
+        if len(self._inbox.messages) < MESSAGES_COUNT_MAX:
             self._inbox.messages.append(message)
             self.schedule()
 
@@ -306,11 +308,13 @@ class Driver:
         self.schedule()
 
     def _run(self) -> None:
-        """Start a batch. During a write, whose completion does that, only continue to apply."""
+        """Start a batch, or only continue to apply during a write, whose end starts the batch."""
         self._is_scheduled = False
-        if not self._is_stopped and not self._pump.is_persisting:
+        if self._is_stopped:
+            return
+        if not self._pump.is_persisting:
             self._run_or_fail(self._begin)
-        elif not self._is_stopped and isinstance(self._writing, Persist) and self._pump.can_resume:
+        elif isinstance(self._writing, Persist) and self._pump.can_resume:
             self._run_or_fail(partial(self._do, self._pump.resume()))
             self.schedule()
 
@@ -365,7 +369,8 @@ class Driver:
 
     def _do(self, action: Action) -> None:
         if isinstance(action, Apply):
-            for following in self._pump.applied(*self._applier.apply(action.entries)):
+            index, rejected, is_blocked = self._applier.apply(action.entries)
+            for following in self._pump.applied(index, rejected, is_blocked):
                 self._do(following)
         elif isinstance(action, ReleaseReads):
             self._reads.release(action.tokens, self._core.state.log.applied)
@@ -382,7 +387,10 @@ class Driver:
         self._writing = action
         assert writer is not None
         begin = partial(storage.begin_write, *action)
-        if not (writer.may_flush() and writer.flush(begin, self._flushed)):
+        has_started = False
+        if writer.may_flush():
+            has_started = writer.flush(begin, self._flushed)
+        if not has_started:
             writer.submit(partial(storage.write, *action), self._written)
 
     def _install(self, action: Install, rest: list[Action]) -> None:

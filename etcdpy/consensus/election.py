@@ -45,7 +45,8 @@ def tick(state: State) -> None:
     if state.election_elapsed >= timeout_ticks(state):
         state.election_elapsed = 0
         state.draw_jitter()
-        if state.id in state.learners:  # it starts no election, which would forget the leader
+        # A voter forgets its silent leader when it campaigns, but a learner never campaigns.
+        if state.id in state.learners:
             state.leader_id = 0
         campaign(state)
 
@@ -79,13 +80,17 @@ def _check_quorum(state: State) -> None:
         progress.is_recent_active = False
         progress.checked_match = progress.match
     # A successor needs a majority of the other voters, or this member's vote and thus a link to it.
-    is_reached = len(active - stalled) > 1
-    if len(state.voters) - len(stalled) - (not is_reached) < majority(len(state.voters)):
-        active |= stalled
+    electors_count = len(state.voters) - len(stalled)
+    has_working_link = len(active - stalled) > 1
+    if not has_working_link:
+        electors_count -= 1
+    if electors_count < majority(len(state.voters)):
+        active |= stalled  # no successor can be elected, so the stalled voters count as active
     # A leader that is no longer a voter steps down too. It stayed on only to tell the others that
     # this configuration change is committed.
     if len(active) < majority(len(state.voters)) or not state.is_voter:
-        # With entries that no other member has, it would refuse the vote that a successor may need.
+        # Send the newest entries first. If no other member had them, this member would reject the
+        # vote request of a successor, which may need its vote.
         if state.is_append_due:
             replication.flush(state)
         state.become_follower(state.term, 0)
@@ -112,7 +117,8 @@ def campaign(state: State, *, is_transfer: bool = False) -> None:
     if not may_campaign(state):
         return
     state.counters.elections_started += 1
-    state.counters.transfers_seen += is_transfer
+    if is_transfer:
+        state.counters.transfers_seen += 1
     if is_transfer or state.is_sole_voter:
         _become_candidate(state, is_transfer=is_transfer)
     else:
@@ -150,20 +156,22 @@ def _test_disk_early(state: State) -> None:
     if not _is_leader_stalled(state):
         state.disk_test_tick = state.ticks + config.election_ticks
     elif is_following and state.is_voter and state.ticks >= state.disk_test_tick:
-        state.is_sync_due |= not _has_slow_write(state, 1)
+        if not _has_slow_write(state, timeouts=1):
+            state.is_sync_due = True
         state.disk_test_tick = state.ticks + config.election_ticks
 
 
 def _is_leader_stalled(state: State) -> bool:
-    return state.observations.is_leader_stalled and state.observations.confirmed_leader[1] != 0
+    _, leader_id = state.observations.confirmed_leader
+    return state.observations.is_leader_stalled and leader_id != 0
 
 
 def _has_slow_write(state: State, timeouts: int) -> bool:
     """Return whether a slow write has ended within this many election timeouts."""
     slow_tick = state.observations.slow_write_tick
-    return (
-        slow_tick is not None and state.ticks - slow_tick < timeouts * state.config.election_ticks
-    )
+    if slow_tick is None:
+        return False
+    return state.ticks - slow_tick < timeouts * state.config.election_ticks
 
 
 def _become_candidate(state: State, *, is_transfer: bool = False) -> None:
@@ -195,7 +203,8 @@ def on_vote_request(state: State, message: Message) -> None:
     Source: Raft (extended), sections 5.2 and 5.4.1.
     """
     is_pre_vote = message.kind is MessageKind.PRE_VOTE
-    state.counters.transfers_seen += message.is_transfer
+    if message.is_transfer:
+        state.counters.transfers_seen += 1
     is_free = (
         state.vote == message.sender
         or (state.vote == 0 and state.leader_id == 0)
@@ -216,7 +225,8 @@ def respond_to_vote(state: State, request: Message, *, is_granted: bool) -> None
     log = state.log
     # A granted pre-vote leaves the requester in the term before ours. It must not commit entries
     # that the leader of that term may lack, or it would take that leader's log for a conflict.
-    commit = 0 if is_pre_vote and is_granted and request.term == state.term else log.commit
+    stays_behind = is_pre_vote and is_granted and request.term == state.term
+    commit = 0 if stays_behind else log.commit
     log_term = log.term(commit) if commit else 0
     state.post(
         MessageKind.PRE_VOTE_RESPONSE if is_pre_vote else MessageKind.VOTE_RESPONSE,
@@ -235,12 +245,16 @@ def on_vote_response(state: State, message: Message) -> None:
     is_pre_vote = message.kind is MessageKind.PRE_VOTE_RESPONSE
     if is_pre_vote and not message.is_rejected and message.term != state.term + 1:
         return  # granted for an earlier campaign
-    # Without a rolled-back disk, a candidate that lacks a committed entry cannot win anyway. With
-    # one, its victory would quarantine the voters, although they may be a working majority.
-    evidence = "" if message.is_rejected else log_conflicts.find_missing_commit(state.log, message)
-    if evidence:
-        state.ignored_conflict = (message.sender, evidence)
-    state.votes.setdefault(message.sender, not (message.is_rejected or evidence))
+    is_granted = not message.is_rejected
+    if is_granted:
+        # A vote does not count if this log lacks an entry that the voter has committed. Such a
+        # candidate can win only after a disk was rolled back, and its victory would quarantine the
+        # voters, although they may be a working majority.
+        evidence = log_conflicts.find_missing_commit(state.log, message)
+        if evidence:
+            state.ignored_conflict = (message.sender, evidence)
+            is_granted = False
+    state.votes.setdefault(message.sender, is_granted)
     learn_commit(state, message)
     if state.role in (Role.PRE_CANDIDATE, Role.CANDIDATE):
         _count_votes(state)

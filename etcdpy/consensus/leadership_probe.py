@@ -52,7 +52,7 @@ class LeadershipProbe:
         self._keepalive = keepalive
         self._send = send
         self._ticks = 0
-        self._term = 0  # of the waiters and the responses
+        self._term = 0  # the term that the waiters and the responses belong to
         self._number = FIRST_PROBE_NUMBER  # of the last probe
         self._confirmed_number = 0  # of the last probe that a quorum has responded to
         self._is_probing = False  # a probe is scheduled, or lacks a quorum
@@ -97,12 +97,13 @@ class LeadershipProbe:
         if message.term > state.term and (kind is APPEND or kind is _HEARTBEAT):
             if not state.is_member(message.sender):
                 return False
-            if message.term > state.observations.announced_leader[0]:
+            announced_term, _ = state.observations.announced_leader
+            if message.term > announced_term:
                 state.observations.announced_leader = (message.term, message.sender)
-        # This is `probe_number`. The field saves a call for every append.
+        # `context` is the `probe_number`. Reading the field directly saves a call for every append.
         if message.context < FIRST_PROBE_NUMBER:
             return False
-        # A member that has begun to campaign must not fall back in line because of a probe.
+        # The core would take a probe for a heartbeat, and end any campaign of this member.
         if kind is _HEARTBEAT and message.term >= state.persisted_hard_state.term:
             self._on_probe(message)
         elif kind is _HEARTBEAT_RESPONSE and message.term == state.term:
@@ -116,10 +117,17 @@ class LeadershipProbe:
         self._ticks += 1
         waiters = self._waiters
         # A waiter needs the next probe at the latest, and a quorum cannot be ahead of the last one.
-        is_balanced = not waiters or self._confirmed_number < waiters[0][0] <= self._number + 1
-        check_balance(is_balanced and self._confirmed_number <= self._number, "leader probes")
-        while waiters and waiters[0][1] <= self._ticks:
-            _fail(waiters.popleft()[2], EtcdError(RAFT_INTERNAL, TIMED_OUT))
+        is_balanced = self._confirmed_number <= self._number
+        if is_balanced and waiters:
+            needed_number, _, _ = waiters[0]
+            is_balanced = self._confirmed_number < needed_number <= self._number + 1
+        check_balance(is_balanced, "leader probes")
+        while waiters:
+            _, until_tick, reader = waiters[0]
+            if until_tick > self._ticks:
+                break
+            waiters.popleft()
+            _fail(reader, EtcdError(RAFT_INTERNAL, TIMED_OUT))
         if self._ticks >= self._probed_until:
             self._state.observations.confirmed_leader = (0, 0)
         if self._keepalive.is_stalled:
@@ -141,7 +149,8 @@ class LeadershipProbe:
 
     def _is_leading(self) -> bool:
         state = self._state
-        is_deposed = state.observations.announced_leader[0] > state.term
+        announced_term, _ = state.observations.announced_leader
+        is_deposed = announced_term > state.term
         return state.is_leader and not is_deposed and state.quarantine is None
 
     def _sync_term(self) -> None:
@@ -219,12 +228,16 @@ class LeadershipProbe:
         numbers = [
             last if voter == state.id else self._responded.get(voter, 0) for voter in state.voters
         ]
+        # This is the highest number that a majority of the voters has reached.
         confirmed = sorted(numbers)[-majority(len(numbers))]
         if confirmed > self._confirmed_number:
             self._confirmed_number = confirmed
             self._confirmed_until = self._ticks + state.config.election_ticks
-        while self._waiters and self._waiters[0][0] <= confirmed:
-            reader = self._waiters.popleft()[2]
+        while self._waiters:
+            needed_number, _, reader = self._waiters[0]
+            if needed_number > confirmed:
+                break
+            self._waiters.popleft()
             if not reader.done():
                 reader.set_result(state.log.applied)
         if confirmed == last:

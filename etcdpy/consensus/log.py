@@ -151,8 +151,10 @@ class RaftLog:
         index = min(index, self.last_index)
         while True:
             own_term = self.find_term(index)
-            if own_term is None or own_term <= term:
-                return index, own_term or 0
+            if own_term is None:
+                return index, 0
+            if own_term <= term:
+                return index, own_term
             index -= 1
 
     def append(self, entries: Sequence[Entry]) -> None:
@@ -217,7 +219,11 @@ class RaftLog:
     @property
     def has_committed(self) -> bool:
         """Whether there are committed, durable entries to apply."""
-        return self.commit > self.applying < self.offset - 1 and self.pending_snapshot is None
+        return (
+            self.applying < self.commit
+            and self.applying < self.offset - 1
+            and self.pending_snapshot is None
+        )
 
     def take_committed(self, count_max: int, bytes_max: int) -> list[Entry]:
         """Return the next committed, durable entries and mark them as being applied."""

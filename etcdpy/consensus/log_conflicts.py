@@ -47,8 +47,10 @@ def find_conflict(log: RaftLog, index: int, term: int, fingerprint: int) -> str:
 
 def find_second_leader(log: RaftLog, term: int, fingerprint: int) -> str:
     """Compare the fingerprint of `term`, whether or not this log's entries of it are committed."""
-    unknown = terms.UNKNOWN
-    if fingerprint == unknown or log.terms.fingerprint_of(term) in (fingerprint, unknown):
+    if fingerprint == terms.UNKNOWN:
+        return ""
+    own_fingerprint = log.terms.fingerprint_of(term)
+    if own_fingerprint in (fingerprint, terms.UNKNOWN):
         return ""
     return _other_start(term)
 
@@ -61,11 +63,13 @@ def _find_committed_conflict(log: RaftLog, index: int, term: int) -> str:
     starts = log.terms.starts
     # Terms never decrease within a log, so the nearest committed entry that is known is a bound.
     nearest = max(min(index, log.commit), starts[0].index)
-    own = terms.find_term_at(starts, nearest) or 0
-    if term == own or (term > own and index > nearest) or (term < own and index < nearest):
+    own_term = terms.find_term_at(starts, nearest) or 0
+    fits_after = term > own_term and index > nearest
+    fits_before = term < own_term and index < nearest
+    if term == own_term or fits_after or fits_before:
         return ""
     return (
-        f"this member has committed entry {nearest} of term {own},"
+        f"this member has committed entry {nearest} of term {own_term},"
         f" but the leader has entry {index} of term {term}"
     )
 
@@ -73,7 +77,10 @@ def _find_committed_conflict(log: RaftLog, index: int, term: int) -> str:
 def _find_start_conflict(log: RaftLog, starts: Sequence[TermStart]) -> str:
     """Compare the start of each term that both logs contain."""
     for start in starts:
-        if start.fingerprint != terms.UNKNOWN and log.terms.find(start.term) not in (None, start):
+        if start.fingerprint == terms.UNKNOWN:
+            continue
+        own_start = log.terms.find(start.term)
+        if own_start is not None and own_start != start:
             return _other_start(start.term)
     return ""
 
@@ -84,12 +91,14 @@ def find_append_conflict(log: RaftLog, append: Message) -> str:
     last = log.terms.starts[-1]
     is_in_last_term = append.log_term == last.term == append.term and append.index >= last.index
     if is_in_last_term and append.context == last.fingerprint:
-        return ""  # nearly every append, so this reads its fingerprint without the accessor
+        # Nearly every append ends here. Reading `context` instead of `fingerprint` saves a call.
+        return ""
     evidence = find_conflict(log, append.index, append.log_term, append.fingerprint)
     if evidence or not entries:
         return evidence
     if append.index < log.commit:
-        entry = entries[min(log.commit - append.index, len(entries)) - 1]
+        committed_count = min(log.commit - append.index, len(entries))
+        entry = entries[committed_count - 1]
         evidence = _find_committed_conflict(log, entry.index, entry.term)
     return evidence or _find_start_conflict(log, terms.starts_in(append.log_term, entries))
 

@@ -64,8 +64,12 @@ class Inflights:
     def free_to(self, index: int) -> None:
         """Release the appends whose last entry is at or before `index`."""
         flights = self._flights
-        while flights and flights[0][0] <= index:
-            self.size_bytes -= flights.popleft()[1]
+        while flights:
+            last_index, size_bytes = flights[0]
+            if last_index > index:
+                break
+            flights.popleft()
+            self.size_bytes -= size_bytes
             self.is_full = self.size_bytes >= self._bytes_max
 
     def clear(self) -> None:

@@ -49,7 +49,8 @@ def propose(state: State, datas: Sequence[bytes], *, is_confined: bool = False) 
         for data in datas:
             _enqueue(state, state.queued, count_max, QueuedProposal(data, until_tick, is_confined))
         return
-    # A sole voter has no successor, and a confined proposal is another member's.
+    # Remember the proposals for resending. A sole voter has no successor to send them to, and
+    # confined proposals are resent by the member that forwarded them.
     if len(state.voters) > 1 and not is_confined:
         for data in datas:
             resending.remember(state, data, until_tick)
@@ -195,7 +196,8 @@ def on_propose(state: State, message: Message) -> None:
     """Handle forwarded proposals as leader, dropping duplicate deliveries."""
     accepted = state.forwards_accepted.get(message.sender)
     if accepted is None:
-        accepted = state.forwards_accepted[message.sender] = OrderedDict()
+        accepted = OrderedDict()
+        state.forwards_accepted[message.sender] = accepted
     if message.forward_id in accepted:
         state.counters.forwards_refused += 1
         return

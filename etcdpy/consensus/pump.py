@@ -123,7 +123,9 @@ class Pump:
     @property
     def has_work(self) -> bool:
         """Whether `begin` would return any action for an empty batch, and it is worth calling."""
-        return not self._is_blocked if self._applying else self.core.has_ready
+        if self._applying:
+            return not self._is_blocked
+        return self.core.has_ready
 
     @property
     def is_entry_in_progress(self) -> bool:

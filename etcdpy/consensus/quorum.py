@@ -44,4 +44,5 @@ def committed_index(matches: Collection[int]) -> int:
     count = len(matches)
     if count == 0:
         return 0
-    return sorted(matches)[(count - 1) // 2]  # followed by the rest of a majority
+    # The voter at this position and all the voters after it form a majority.
+    return sorted(matches)[(count - 1) // 2]

@@ -61,12 +61,11 @@ def is_commit_known(state: State) -> bool:
 
 def is_current(state: State) -> bool:
     """Return whether a local read is linearizable now: this is the sole voter and is up to date."""
-    return (
-        state.role is LEADER
-        and state.is_sole_voter
-        and (state.log.applied == state.log.commit or state.log.applied >= _sole_voter_index(state))
-        and is_commit_known(state)
-    )
+    if state.role is not LEADER or not state.is_sole_voter:
+        return False
+    log = state.log
+    has_applied_enough = log.applied == log.commit or log.applied >= _sole_voter_index(state)
+    return has_applied_enough and is_commit_known(state)
 
 
 def _sole_voter_index(state: State) -> int:

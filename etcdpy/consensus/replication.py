@@ -473,8 +473,8 @@ def _maybe_restore(state: State, meta: SnapshotMeta, starts: Sequence[terms.Term
     # This member may be missing from the snapshot's configuration if a later entry adds it.
     log.restore(meta, starts)
     # Members missing from the new configuration were removed by entries that the snapshot covers.
-    gone = {*state.voters, *state.learners}.difference(*meta.conf, {state.id})
-    state.removed |= gone
+    old_members = {*state.voters, *state.learners}
+    state.removed |= old_members.difference(meta.conf.voters, meta.conf.learners, {state.id})
     state.voters, state.learners = meta.conf
     state.applying_changes.clear()
     resending.forget_all(state)  # the snapshot may contain them

@@ -32,7 +32,7 @@ _LONG_HOLD_TICKS: Final = 2
 
 
 def remember(state: State, data: bytes, until_tick: int) -> bool:
-    """Keep a proposal that the current leader is given, if it may be resent; return whether so."""
+    """Keep a proposal for the current leader if it may be resent. Return whether it is kept."""
     policy = state.config.resend_policy
     if policy is None:
         return False

@@ -24,17 +24,19 @@ SILENT_CHECKS_MAX = 10
 def reserve(state: State, progress: Progress, index: int) -> None:
     """Reserve the entries after the snapshot at `index`, which is about to be sent to a member."""
     transfer_bytes = state.config.transfer_bytes
-    bytes_max = state.config.retained_bytes_max + (transfer_bytes() if transfer_bytes else 0)
+    bytes_max = state.config.retained_bytes_max
+    if transfer_bytes is not None:
+        bytes_max += transfer_bytes()
     progress.reservation = Reservation(index, state.log.last_index, state.appended_bytes, bytes_max)
 
 
 def on_quorum_check(progress: Progress) -> None:
     """Count a quorum check against an inactive member's reservation, and end it at the limit."""
-    kept = progress.reservation
-    if kept is None:
+    reservation = progress.reservation
+    if reservation is None:
         return
-    kept.silent_checks = 0 if progress.is_recent_active else kept.silent_checks + 1
-    if kept.silent_checks >= SILENT_CHECKS_MAX:
+    reservation.silent_checks = 0 if progress.is_recent_active else reservation.silent_checks + 1
+    if reservation.silent_checks >= SILENT_CHECKS_MAX:
         progress.reservation = None
 
 
@@ -42,24 +44,24 @@ def compactable_to(state: State, index: int) -> int:
     """Return the highest index, up to `index`, to which the log may be compacted now."""
     lowest = index
     for progress in state.progress.values():
-        kept = progress.reservation
-        if kept is None:
+        reservation = progress.reservation
+        if reservation is None:
             continue
-        after = max(progress.match, kept.index)
+        after = max(progress.match, reservation.index)
         # A member that has all the entries due for compaction needs no special treatment.
         is_over = progress.match >= index
-        if is_over or _size_of(state, kept, index - after) > kept.bytes_max:
+        if is_over or _size_of(state, reservation, index - after) > reservation.bytes_max:
             progress.reservation = None
         else:
             lowest = min(lowest, after)
     return lowest
 
 
-def _size_of(state: State, kept: Reservation, count: int) -> int:
+def _size_of(state: State, reservation: Reservation, count: int) -> int:
     """Estimate the size of `count` entries in bytes.
 
     This uses the average size of the entries appended since the reservation was made, because
     summing the real sizes would block the event loop.
     """
-    appended = state.log.last_index - kept.last_index
-    return (state.appended_bytes - kept.appended_bytes) * count // max(appended, 1)
+    appended = state.log.last_index - reservation.last_index
+    return (state.appended_bytes - reservation.appended_bytes) * count // max(appended, 1)

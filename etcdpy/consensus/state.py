@@ -116,9 +116,8 @@ class Counters:
     changes_refused: int = 0
     reads_dropped: int = 0
     messages_misdirected: int = 0
-    unknown_leaders_rejected: int = (
-        0  # messages of a second leader, or invalid ones of unknown peers
-    )
+    # Messages from a second leader, and invalid ones from unknown peers.
+    unknown_leaders_rejected: int = 0
 
 
 @dataclass(slots=True, eq=False, repr=False)
@@ -129,12 +128,12 @@ class Observations:
     """
 
     announced_leader: tuple[int, int] = (0, 0)  # the newest one whose message has arrived
-    # One that has just probed this member, and that a quorum has just confirmed.
+    # The leader that has recently probed this member, if a quorum had confirmed it shortly before.
     confirmed_leader: tuple[int, int] = (0, 0)
     is_leader_stalled: bool = False  # as `confirmed_leader` has reported
     # The peers that have reported a stalled disk since the last quorum check.
     stalled_peers: set[int] = field(default_factory=set)
-    # `State.ticks`, which stands still during a write, at this member's last slow or stalled one.
+    # `State.ticks` at this member's last slow or stalled write. It stands still during a write.
     slow_write_tick: int | None = None
 
 
@@ -232,8 +231,10 @@ class State:
         self.unsettled: OrderedDict[bytes, tuple[bytes, int]] = OrderedDict()
         self.unsettled_bytes = 0
         self.unsettled_term = 0
-        self.settled_term = 0  # of the last committed entry that was compared with them
-        self.held_ticks = 0  # for which they have held new proposals back from a known leader
+        # The term of the last committed entry that was compared with the unsettled proposals.
+        self.settled_term = 0
+        # For how long the unsettled proposals have held new ones back from a known leader.
+        self.held_ticks = 0
         # The queued proposals with a lower `until_tick` have waited through a long hold.
         self.long_held_before_tick = 0
         # Reads that wait for a leader, for its first commit or for a heartbeat round.

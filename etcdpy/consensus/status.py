@@ -63,14 +63,19 @@ class Status:
         state = self._state
         announced = state.observations.announced_leader
         confirmed = state.observations.confirmed_leader
-        if announced[0] > state.term:
+        announced_term, _ = announced
+        if announced_term > state.term:
             return announced
-        return confirmed if confirmed[1] and not state.leader_id else (state.term, state.leader_id)
+        _, confirmed_id = confirmed
+        if confirmed_id and not state.leader_id:
+            return confirmed
+        return state.term, state.leader_id
 
     @property
     def is_probed(self) -> bool:
         """Whether a leader that a quorum confirms has just been heard from, outside the core."""
-        return self._state.observations.confirmed_leader[1] != 0
+        _, leader_id = self._state.observations.confirmed_leader
+        return leader_id != 0
 
     @property
     def leaders_seen(self) -> int:

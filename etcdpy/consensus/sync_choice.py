@@ -1,16 +1,19 @@
-"""Decides whether the writer thread syncs the log sooner than the kernel's worker. No clock.
+"""Decides whether the writer thread syncs the log sooner than the kernel's worker.
 
 The kernel's asynchronous sync is normally the faster way. But its worker is bound to one CPU, and
 if another process keeps that CPU busy, the worker waits for a whole time slice. A sync of 0.1 ms
 then takes 4 ms, and one client gets 2.6 times as many writes done through the thread. A slow disk
 looks the same from here, so the thread is tried, and kept only while it is twice as fast.
+
+This module reads no clock. The caller measures each write.
 """
 
 from typing import Final
 
 #: A kernel sync that takes this long may have waited for a CPU.
 SLOW_S = 0.001
-#: The thread gets at most this many writes in a row. If it loses, so does the kernel afterwards.
+#: The thread gets at most this many writes in a row. If it proves too slow, the kernel gets this
+#: many before the thread is tried again.
 TURN_WRITES: Final = 64
 
 
@@ -21,7 +24,7 @@ class SyncChoice:
 
     def __init__(self) -> None:
         self.thread_count = 0  # the writes that are left in the thread's turn
-        self._kernel_count = 0  # the same for the kernel
+        self._kernel_count = 0  # the writes that are left before the thread may be tried again
         self._last_s = 0.0
         self._kernel_s = 0.0  # the shorter of its last two syncs, so that one outlier is ignored
         self._lead_s = 0.0  # the time that the thread has to spare

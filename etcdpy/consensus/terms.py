@@ -73,7 +73,10 @@ def from_entries(entries: Iterable[Entry]) -> list[TermStart]:
 
 def is_valid(starts: Sequence[TermStart]) -> bool:
     """Return whether a received or stored history is in order and within the limit."""
-    is_ascending = all(a.term < b.term and a.index < b.index for a, b in pairwise(starts))
+    is_ascending = all(
+        earlier.term < later.term and earlier.index < later.index
+        for earlier, later in pairwise(starts)
+    )
     return is_ascending and len(starts) <= TERMS_MAX
 
 
@@ -99,7 +102,8 @@ class TermHistory:
             index = bisect_right(indexes, self.starts[-1].term, index + 1, key=storage.term)
             if index >= len(indexes):
                 return
-            self.starts.append(start_of(storage.entries(index, index + 1, 0)[0]))
+            first_entry = storage.entries(index, index + 1, 0)[0]
+            self.starts.append(start_of(first_entry))
 
     def append(self, entries: Sequence[Entry]) -> None:
         """Record `entries`, which replace any entries from their first index onward."""
@@ -111,11 +115,15 @@ class TermHistory:
 
     def compact(self, index: int) -> None:
         """Forget the oldest terms, so that at most TERMS_MAX start at or before `index`."""
-        del self.starts[: max(0, bisect_right(self.starts, index, key=_index_of) - TERMS_MAX)]
+        started_count = bisect_right(self.starts, index, key=_index_of)
+        excess_count = max(0, started_count - TERMS_MAX)
+        del self.starts[:excess_count]
 
     def newest(self, index: int) -> list[TermStart]:
         """Return the last TERMS_MAX terms that start at or before `index`."""
-        return self.starts[: bisect_right(self.starts, index, key=_index_of)][-TERMS_MAX:]
+        started_count = bisect_right(self.starts, index, key=_index_of)
+        started = self.starts[:started_count]
+        return started[-TERMS_MAX:]
 
     def find(self, term: int) -> TermStart | None:
         """Return the start of `term`, or None if the log has no such term or its start is gone."""

@@ -212,14 +212,17 @@ class Writer:
             if task is None or error is None:
                 self._jobs.put(task)
         took_s = time.perf_counter() - began_s
-        # A busy event loop sees the end of a sync late, and would keep the GIL from the thread.
-        if self._is_synced and self._choice.note_kernel_sync(took_s) and self._has_idle_time():
-            self._choice.begin_turn()
+        if self._is_synced:
+            should_try_thread = self._choice.note_kernel_sync(took_s)
+            # A busy event loop sees the end of a sync late, and would keep the GIL from the thread.
+            if should_try_thread and self._has_idle_time():
+                self._choice.begin_turn()
         self._done(on_done, error)
         for task in deferred:
-            # after a failed sync, no job may touch the files
+            # After a failed sync, no job may touch the files, so each fails without running.
             if task is not None and error is not None:
-                self._done(task[1], error)
+                _, on_job_done = task
+                self._done(on_job_done, error)
 
     def _done(self, on_done: Done, error: Exception | None) -> None:
         self._pending_count -= 1
