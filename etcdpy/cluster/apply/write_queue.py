@@ -146,10 +146,13 @@ class WriteQueue:
         applier = self._applier
         now_s = self._now_s()
         if applier.find_due(now_s + _LATE_S) and not applier.is_entry_in_progress:
-            self.late_s = self.late_s[0] if self.late_s else now_s, now_s
+            first_late_s = self.late_s[0] if self.late_s else now_s
+            self.late_s = (first_late_s, now_s)
             self._late_bytes = applier.proposed_bytes
         elif self.late_s and applier.applied_bytes > self._late_bytes:
-            self.late_s = None if now_s - self.late_s[1] > _CALM_S else self.late_s
+            _, last_late_s = self.late_s
+            if now_s - last_late_s > _CALM_S:
+                self.late_s = None
         if not self.waiting_count:
             return
         for queued in self.waiting.pop_while(

@@ -132,7 +132,10 @@ def find_unbound(change: ConfChange, members: Iterable[Member], bindings: Bindin
     ]
     keeps_voters = change.kind in (ConfChangeKind.ADD_LEARNER, ConfChangeKind.UPDATE)
     is_own = (change.replaces or change.member_id) in unbound
-    return 0 if (keeps_voters and not change.replaces) or not unbound or is_own else unbound[0]
+    is_harmless = keeps_voters and not change.replaces
+    if not unbound or is_harmless or is_own:
+        return 0
+    return unbound[0]
 
 
 def peer_urls(members: Iterable[Member], but: int) -> tuple[str, ...]:

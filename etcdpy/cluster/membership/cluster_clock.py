@@ -6,6 +6,12 @@
 3. In doubt, a TTL starts at the later time and ends by the earlier one. It can then last too long,
    but not too short. Doubt is a tie, or a reading from before a local jump.
 4. In doubt, the time of the last SYNC keeps running, so a clock that is behind cannot stop expiry.
+5. After a local jump, one peer can end the doubt about the others. If its new reading agrees with
+   its old one, our steady clock has not stopped, so all readings that were valid together with the
+   old one are valid again. A removed peer's reading is dropped, and a shared clock uses none.
+6. A correction of the local clock starts above `DIFFERENCE_MAX_NS`. While the time of expiry is
+   corrected, the limit is half of that, so that a clock near the limit does not switch back and
+   forth. `now_ns` reuses a correction for 0.1 s, but only once a majority of the clocks is known.
 """
 
 from typing import Final
@@ -42,7 +48,8 @@ class ClusterClock:
         self._status = status
         self._tree = tree
         self._readings: dict[int, ClockReading] = {}  # the last of each peer
-        self._valid_at: dict[int, int] = {}  # the `own_ns` with which each is known to hold
+        # For each reading, the `ClockReading.own_ns` at which it was last known to be valid.
+        self._valid_at: dict[int, int] = {}
         self._reused_from_ns = self._reused_until_ns = 0  # by the local clock
         self._earliest_ns = self._latest_ns = 0  # the corrections of the local clock
         self._log_offset_ns = 0  # the log's time minus our slowed steady clock
@@ -58,23 +65,28 @@ class ClusterClock:
     def passed_ns(self) -> int:
         """Return the time by which keys expire, and log a local clock that is wrong or jumps."""
         self._local.check(has_peers=bool(self._readings))
-        self._compare(now_ns := self._wall_ns())
+        now_ns = self._wall_ns()
+        self._compare(now_ns)
         return now_ns + self._earliest_ns
 
     def _compare(self, now_ns: int) -> None:
+        """Rule 6. Vote, and store the result as corrections of the local time `now_ns`."""
         own_ns = now_ns - self._local.steady_ns()
         self._collect()
         earliest_ns, latest_ns = self._vote(now_ns, own_ns)
         # A correction that came and went at the limit would leave gaps that count as outages.
-        limit_ns = DIFFERENCE_MAX_NS // (2 if self._earliest_ns else 1)
+        limit_ns = DIFFERENCE_MAX_NS // 2 if self._earliest_ns else DIFFERENCE_MAX_NS
         self._earliest_ns = earliest_ns - now_ns if abs(earliest_ns - now_ns) > limit_ns else 0
         self._latest_ns = latest_ns - now_ns if abs(latest_ns - now_ns) > limit_ns else 0
         # After a start, each pong must count at once, until a majority of clocks is known.
         is_known = self.is_shared or 2 * (len(self._readings) + 1) > len(self._status.conf.voters)
         self._reused_from_ns = now_ns
-        self._reused_until_ns = now_ns + _REUSE_NS * is_known
+        self._reused_until_ns = now_ns
+        if is_known:
+            self._reused_until_ns += _REUSE_NS
 
     def _collect(self) -> None:
+        """Rule 5. Store the peers' new readings, and revalidate those that they confirm."""
         peers = () if self.is_shared else self._transport.peers
         readings = self._readings
         valid_at = self._valid_at
@@ -123,7 +135,8 @@ def _median(times_ns: list[int]) -> _Span:
 
 def _possible_times(peer_ns: int, now_ns: int, jump_ns: int) -> list[int]:
     """Rule 2. Return what a peer's clock may show, if ours has jumped since we read `peer_ns`."""
-    if _agree(jump_ns, 0) or _agree(peer_ns, now_ns):  # the latter is a correction
+    # A jump that has brought our clock into agreement with the peer's was a correction.
+    if _agree(jump_ns, 0) or _agree(peer_ns, now_ns):
         return [peer_ns]
     # Our clock has gone wrong. Or this machine was frozen, steady clock included, and our clock is
     # either right or as wrong as it was before. Only the next pong can tell.

@@ -88,9 +88,13 @@ class Cluster:
         """
         peers = {peer.member_id: peer.level for peer in self._transport.peers}
         peers[self._member_id] = self._transport.identity.level
-        return [
-            peers.get(member.id) or (0 if member.name else unstarted) for member in self.members
-        ]
+        levels: list[int] = []
+        for member in self.members:
+            level = peers.get(member.id, 0)
+            if not level and not member.name:
+                level = unstarted
+            levels.append(level)
+        return levels
 
     def apply(self, change: ConfChange) -> MembershipFailure | None:
         """Apply a committed change; return why it was rejected, or None on success."""

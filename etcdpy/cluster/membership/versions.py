@@ -35,7 +35,8 @@ def lowest(releases: Sequence[str]) -> str | None:
     parsed = [release for release in map(parse_release, releases) if release is not None]
     if not parsed or len(parsed) < len(releases):
         return None
-    return f"{min(parsed).major}.{min(parsed).minor}.0"
+    oldest = min(parsed)
+    return f"{oldest.major}.{oldest.minor}.0"
 
 
 @dataclass(eq=False, repr=False)

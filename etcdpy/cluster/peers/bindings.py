@@ -75,7 +75,9 @@ class Bindings:
         stores = dict(self.records.stores)
         if len(stores) >= RECORDS_MAX:
             members = self._member_ids()
-            stores.pop(next((bound_id for bound_id in stores if bound_id not in members), 0), None)
+            former_ids = (bound_id for bound_id in stores if bound_id not in members)
+            evicted_id = next(former_ids, 0)
+            stores.pop(evicted_id, None)
         self.records = self.records._replace(stores=stores | {member_id: store_id})
 
     def set_admission(self, state: AdmissionState) -> None:

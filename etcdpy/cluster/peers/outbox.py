@@ -72,9 +72,11 @@ class Outbox:
     def set_streams(self, usable: Sequence[PeerStream]) -> PeerStream | None:
         """Switch to the first of the `usable` streams, flush the queue to it, and return it."""
         stream = usable[0] if usable else None
-        self._bypass = next(
-            (spare for spare in usable[1:] if isinstance(spare, IncomingStream)), None
-        )
+        self._bypass = None
+        for spare in usable[1:]:
+            if isinstance(spare, IncomingStream):
+                self._bypass = spare
+                break
         if stream is not self.stream:
             self.stream = stream
             self.flush()
