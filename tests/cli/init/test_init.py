@@ -185,7 +185,7 @@ def test_a_new_machine_changes_only_the_others_join_and_keeps_their_edits(folder
     output = init(folder, "10.0.1.13", "--backup-url", "file:///srv/backups")
     assert "keeps its own ETCD_AUTO_COMPACTION_RETENTION, ETCD_ENABLE_CONSOLE." in output
     names = {Path(name).name for name in changed(before, folder) if "10.0.1.13" not in name}
-    assert names == {"cluster.json", "root.sh", "etcdpy.env", "etcdpy.service"}
+    assert names == {"cluster.json", "root.sh", "etcdpy.env"}
     values = sourced(settings)
     assert values["ETCD_JOIN"] == sourced(folder / "10.0.1.13/etcdpy.env")["ETCD_JOIN"]
     assert (values["ETCD_JOIN"].count("https://"), values["ETCD_CLUSTER_SIZE"]) == (4, "3")
