@@ -243,9 +243,8 @@ class Server(ServerState):
         call.is_input_over = is_last
         sender.calls[stream] = call
         try:
-            HttpStream(self, call).start(
-                self._heads[True]
-            )  # the reader for TLS, which is not muxed
+            # `_heads[True]` is the head reader for TLS, which is not muxed.
+            HttpStream(self, call).start(self._heads[True])
         except Exception as error:  # the other streams of the connection continue
             call.abort_with_error(error)
 
