@@ -72,7 +72,8 @@ class WideWindows:
     """The connections of a server that have wide windows, the least recently used first."""
 
     def __init__(self) -> None:
-        self._expected: dict[Sender, int] = {}  # what each may send at once, to judge by its past
+        # The bytes that each connection is expected to send at once, judging by its past requests.
+        self._expected: dict[Sender, int] = {}
         self._total_bytes = 0
 
     def add(self, sender: "Sender", expected_bytes: int, bytes_max: int) -> None:
@@ -100,13 +101,15 @@ class Admission:
     def __init__(self, memory: LargeRequests | None, wide: WideWindows) -> None:
         self.memory = memory
         self._wide = wide
-        self._wide_count = 0  # of concurrent large requests that `_wide` expects
+        # The number of concurrent large requests that `_wide` expects from this connection.
+        self._wide_count = 0
         self.account = Account()
         self.claims: dict[Call, Claim] = {}
         self.active_bytes = 0
         self.is_busy = False  # the budget is used up or calls are queued; call `dispatch_or_queue`
         self.window = WINDOW_DEFAULT  # the initial window of the streams
-        self.lowest_window = WINDOW_DEFAULT  # that was ever announced
+        # The smallest initial window that was ever announced to the client.
+        self.lowest_window = WINDOW_DEFAULT
         self._is_due = False
         self._queues: dict[Method, OrderedDict[Call, None]] = {}  # never holds an empty queue
         # Each method may run one call beyond the budget. So a health check is served even while
@@ -187,6 +190,7 @@ class Admission:
         """Return the oldest queued call of the next method with spare capacity (round-robin)."""
         for method in list(self._queues):
             if self._has_capacity(method):
+                # Reinserting the queue moves its method to the end of the order.
                 queue = self._queues[method] = self._queues.pop(method)
                 return next(iter(queue))
         return None
@@ -206,6 +210,7 @@ class Admission:
         if size <= SMALL_BYTES_MAX or self.window == THROTTLED_WINDOW or sender.transport is None:
             return
         if memory is not None and not memory.is_busy:
+            # A request that exceeds the default window gets the next power of two.
             needed = WINDOW_DEFAULT if size <= WINDOW_DEFAULT else 1 << size.bit_length()
             window = min(max(self.window, needed), STREAM_WINDOW)
             if window > WINDOW_DEFAULT:
@@ -222,8 +227,9 @@ class Admission:
     def regulate(self, sender: "Sender", *, is_http: bool = False) -> None:
         """Start or stop throttling, according to the bytes that are not dispatched."""
         # Ordinary HTTP may also hold all that a connection can be granted. So only hundreds of
-        # waiting requests shrink its windows, which is more than httpx sends: it would fail.
-        if sender.unread_bytes > (2 if is_http else 1) * CONNECTION_BYTES_MAX:
+        # waiting requests shrink its windows. httpx would fail then, but it never sends that many.
+        unread_bytes_max = 2 * CONNECTION_BYTES_MAX if is_http else CONNECTION_BYTES_MAX
+        if sender.unread_bytes > unread_bytes_max:
             self.set_window(sender, THROTTLED_WINDOW)
         elif self.window == THROTTLED_WINDOW and sender.unread_bytes < CONNECTION_BYTES_MAX // 4:
             self.set_window(sender, WINDOW_DEFAULT)
@@ -250,8 +256,12 @@ class Admission:
         `missing_bytes` is the size of the rest of a request that is buffered as a whole. It is 0
         for a stream whose data is consumed as it arrives. `left` is what is left of its window.
         """
-        size = _STREAMING_WINDOW if self.window == THROTTLED_WINDOW else STREAM_WINDOW
-        size = min(missing_bytes, STREAM_WINDOW) or size
-        if left < (min(size, STREAM_WINDOW // 2) if missing_bytes else size // 2):
+        if missing_bytes:
+            size = min(missing_bytes, STREAM_WINDOW)
+            left_min = min(size, STREAM_WINDOW // 2)
+        else:
+            size = _STREAMING_WINDOW if self.window == THROTTLED_WINDOW else STREAM_WINDOW
+            left_min = size // 2
+        if left < left_min:
             call.opened_bytes += size - left
             call.sender.put(frames.window_update(call.stream, size - left))

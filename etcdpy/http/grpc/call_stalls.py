@@ -11,13 +11,15 @@ CLIENT_STALL: Final = "client_stall"
 
 
 def find_call_stall(call: Call) -> Hashable:
-    """Return None unless a call waits for its client; then a value that changes as that reads."""
+    """Return a value that changes as the client reads, or None if the call is not stalled."""
     sender = call.sender
     transport = call.sender.transport
     if not call.waiting_bytes or (call.window > 0 and sender.can_send) or transport is None:
         return None
     find_client_stall = transport.get_extra_info(CLIENT_STALL)
-    if find_client_stall is not None:  # otherwise the time for converting to JSON would count
+    if find_client_stall is not None:
+        # Ask the real client's connection, so that converting to JSON does not count as a stall.
         stall = find_client_stall()
         return None if stall is None else (sender.dequeued_bytes, stall)
-    return sender.dequeued_bytes, count_unsent(transport) if sender.is_writing_paused else 0
+    unsent_bytes = count_unsent(transport) if sender.is_writing_paused else 0
+    return sender.dequeued_bytes, unsent_bytes

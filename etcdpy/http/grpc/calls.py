@@ -71,7 +71,8 @@ class Call:
         self.waiting_bytes = 0  # response bytes that are queued because of backpressure
         self._receive_queue: ReceiveQueue | None = None
         self._send_queue: SendQueue | None = None
-        self._ending: bytes | None = None  # the trailers, sent after the queued data
+        # The trailers, which are sent after the queued data. Empty bytes stand for the status OK.
+        self._ending: bytes | None = None
 
     @property
     def certificate_names(self) -> tuple[str, ...]:
@@ -127,7 +128,7 @@ class Call:
     def dispatch(self) -> None:
         """Pass a request that `admission` has delayed to its method."""
         assert self._receive_queue is not None
-        self._receive_queue.drain(True)
+        self._receive_queue.drain(is_admitted=True)
 
     def grant_receive_window(self) -> None:
         """Let the client send more, if the call is ready for it."""
@@ -239,6 +240,7 @@ class Call:
             self.metrics.part_meter.count_part(self, size)
         self.begin()
         self.response_bytes = size
+        # The prefix of a message is its compressed flag and its length.
         self._enqueue(b"\x00" + size.to_bytes(4, "big"))
 
     def continue_message(self, size: int, parts: Iterator[bytes]) -> None:
@@ -322,7 +324,8 @@ class Call:
         block = self._ending
         assert block is not None
         if block:
-            block = (b"" if self.is_begun else self._begin_block()) + block
+            if not self.is_begun:
+                block = self._begin_block() + block
             block = sender.with_table_update(block)
         elif self.head.has_default_headers:
             block = sender.next_ok_trailers()

@@ -75,7 +75,8 @@ class Client:
 
         Raises: ValueError for an invalid endpoint.
         """
-        has_tls = tls is not None if has_tls is None else has_tls
+        if has_tls is None:
+            has_tls = tls is not None
         self._endpoint = Endpoint.parse(endpoint, has_tls=has_tls)
         self._dial_cause = ""
         self._tls = tls
@@ -170,7 +171,8 @@ class Client:
         for protocol in self._protocols:
             if protocol.connection.can_begin:
                 return protocol
-        for protocol in [known for known in self._protocols if not known.connection.has_calls]:
+        idle = [known for known in self._protocols if not known.connection.has_calls]
+        for protocol in idle:
             self._protocols.remove(protocol)
             protocol.close()
             if self._keepalive_params:
@@ -194,7 +196,8 @@ class Client:
             size_max=self._size_max,
             first_window=self._first_window,
         )
-        tls = context_for(endpoint, self._tls and self._tls())
+        own_context = self._tls() if self._tls else None
+        tls = context_for(endpoint, own_context)
         name = endpoint.server_name if endpoint.is_tls else None
         if endpoint.path:
             transport, protocol = await loop.create_unix_connection(
@@ -235,7 +238,8 @@ class ClientProtocol(asyncio.Protocol):
         self._timer: asyncio.TimerHandle | None = None
         self._keepalive: Keepalive | None = None
         self._transport: asyncio.Transport | None = None
-        self._waiting: dict[ClientCall, tuple[asyncio.Future[None], float]] = {}  # with a deadline
+        # Each awaited call has the future that wakes its task, and the deadline of that wait.
+        self._waiting: dict[ClientCall, tuple[asyncio.Future[None], float]] = {}
         # One timer serves all deadlines, because a timer per call costs a tenth of the call.
         self._scan_timer: asyncio.TimerHandle | None = None
         self._scan_s = math.inf
@@ -363,8 +367,10 @@ class ClientProtocol(asyncio.Protocol):
     def _wake(self, calls: list[ClientCall]) -> None:
         for call in calls:
             waiting = self._waiting.pop(call, None)
-            if waiting is not None and not waiting[0].done():
-                waiting[0].set_result(None)
+            if waiting is not None:
+                future, _ = waiting
+                if not future.done():
+                    future.set_result(None)
 
 
 class Stream:

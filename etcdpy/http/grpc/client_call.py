@@ -85,9 +85,9 @@ class ClientCall:
         self.is_finished = False  # all of our messages have been sent
         self.is_unprocessed = False  # the server did not process the call, so a retry is safe
         self.receive_window = 0  # what the server may send ahead of our window updates
-        self.is_held = False  # the window that it has is not replenished
+        self.is_held = False  # the call's receive window is not replenished
         self.announced_bytes = 0  # the size of the first message, if that has several frames
-        self.http_status = -1  # until the response headers arrive
+        self.http_status = -1  # -1 until the response headers arrive
         self.is_gzip = False
         self.unsent: deque[memoryview | None] = deque()  # None marks the end of the stream
         self.received_bytes = 0  # since the last window update
@@ -103,10 +103,12 @@ class ClientCall:
             raise RpcError(Code.INTERNAL, "server sent data before its headers")
         if self._reader is None:
             size = len(data) - PREFIX_BYTES
+            # The whole prefix equals the size only if its first byte, the compressed flag, is 0.
             if 0 <= size <= self._size_max and int.from_bytes(data[:PREFIX_BYTES], "big") == size:
                 self._messages.append(data[PREFIX_BYTES:])  # exactly one uncompressed message
                 self._unread_bytes += size
                 return
+            # If the prefix is incomplete, 1 stands for a message whose size is not known yet.
             self.announced_bytes = int.from_bytes(data[1:PREFIX_BYTES], "big") if size >= 0 else 1
             self._reader = MessageReader(self._size_max, is_gzip=self.is_gzip)
         self._reader.feed(data)

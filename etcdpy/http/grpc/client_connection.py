@@ -113,7 +113,7 @@ class ClientConnection:
         return call
 
     def widen(self, call: ClientCall, window: int) -> None:
-        """Give a call a larger window, and replenish that unless the call is held."""
+        """Give a call a larger window, and replenish the window unless the call is held."""
         if window > call.receive_window and call.status is None:
             self._output.append(frames.window_update(call.stream, window - call.receive_window))
             call.receive_window = window
@@ -167,6 +167,7 @@ class ClientConnection:
             if room <= 0:
                 return
             is_whole = len(first) <= room
+            # If only the end marker follows, this frame also ends the stream.
             is_end = is_whole and len(call.unsent) == 2 and call.unsent[1] is None
             part = first if is_whole else first[:room]
             flags = frames.END_STREAM if is_end else 0
@@ -204,7 +205,7 @@ class ClientConnection:
                 if end > size:
                     break
                 call = self._calls.get(stream)
-                if kind == frames.HEADERS and flags & ~frames.END_STREAM == frames.END_HEADERS:
+                if kind == frames.HEADERS and (flags & ~frames.END_STREAM) == frames.END_HEADERS:
                     self._handle_headers(call, flags, data[begin:end])
                 elif kind == frames.DATA:
                     self._handle_data(call, flags, data[begin:end])
@@ -292,6 +293,7 @@ class ClientConnection:
             return
         self.has_preface = True
         self._output.append(frames.frame(frames.SETTINGS, frames.ACK, NO_STREAM, b""))
+        # Each setting has a key of two bytes and a value of four.
         for at in range(0, len(payload), 6):
             key = int.from_bytes(payload[at : at + 2], "big")
             value = int.from_bytes(payload[at + 2 : at + 6], "big")
@@ -319,8 +321,10 @@ class ClientConnection:
     def _handle_goaway(self, payload: bytes) -> dict[bytes, ClientCall]:
         """End the calls that the server will not process, and return them."""
         self.is_draining = True
-        self.has_too_many_pings = payload[8:] == b"too_many_pings"
-        ended = {stream: call for stream, call in self._calls.items() if stream > payload[:4]}
+        last_stream = payload[:4]
+        reason = payload[8:]  # the error code is between the two
+        self.has_too_many_pings = reason == b"too_many_pings"
+        ended = {stream: call for stream, call in self._calls.items() if stream > last_stream}
         for call in ended.values():
             call.is_unprocessed = True
             self._end(call, Status(Code.UNAVAILABLE, "the connection is draining"))

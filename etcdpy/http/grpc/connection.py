@@ -42,6 +42,7 @@ READ_BYTES_MAX: Final = 1 << 20
 #: Calls of a lost connection that are cancelled in one event loop iteration: a few milliseconds.
 CANCEL_BATCH_MAX: Final = 500
 
+# The header of a PING frame, whose payload has eight bytes.
 _PING: Final = b"\x00\x00\x08\x06\x00\x00\x00\x00\x00"
 #: The payload of our keepalive pings.
 _KEEPALIVE_PAYLOAD: Final = b"are you?"
@@ -78,7 +79,7 @@ class Connection:
         self._reader = FrameReader(server, self._sender)
         self._budget = server.read_budget
         self._backlog: Backlog | None = None  # while input waits for this connection's turn
-        self._overtaking: Overtaking | None = None  # once the backlog has input
+        self._overtaking: Overtaking | None = None  # set once the backlog has input
         self._is_turn_due = False
         self._unread = b""
         self._read_bytes = 0  # since the connection last yielded
@@ -126,7 +127,7 @@ class Connection:
                 self._end(error)
 
     def _split(self, data: bytes, backlog: Backlog) -> tuple[bytes, bytes]:
-        """Return the frames that pass the input that waits, and the rest."""
+        """Split `data` into the frames that may overtake the backlog, and the rest."""
         reader = self._reader
         sender = self._sender
         if self._overtaking is None:
@@ -155,12 +156,12 @@ class Connection:
         reader = self._reader
         sender = self._sender
         if backlog is None or sender.is_writing_paused:
-            return  # resuming asks for another turn
+            return  # `resume_writing` asks for another turn
         data = b"" if reader.has_more else backlog.take()
         reader.waited_ns = int((self._budget.clock() - backlog.arrival_s) * NS_PER_S)
         try:
             self._handle(data)
-        except Exception:  # the event loop does the same for `data_received`
+        except Exception:  # close, as the event loop does if `data_received` raises
             self._end(Http2ConnectionError(frames.INTERNAL_ERROR, ""))
             raise
         reader.waited_ns = 0

@@ -30,7 +30,7 @@ class Deadlines:
         self._later = later
         self._clock = clock
         self._calls: list[tuple[float, Call]] = []  # each with its deadline
-        # What `add` was given since the last sweep, and when.
+        # The arrival time, calls and streams of each `add` since the last sweep.
         self._new: list[tuple[float, dict[bytes, Call], list[bytes]]] = []
         self._is_sweep_due = False
 

@@ -13,6 +13,7 @@ from etcdpy.base.go.os_errors import reason_of
 from etcdpy.base.lazy import ssl
 from etcdpy.base.lookups import LookupTimeoutError
 
+# Whether each scheme uses TLS.
 _SCHEMES = {"http": False, "https": True, "unix": False, "unixs": True}
 #: OpenSSL's reasons when the server responds with something other than TLS.
 _NOT_TLS = ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE")
@@ -42,12 +43,17 @@ class Endpoint(NamedTuple):
             return Endpoint("localhost", path=rest, is_tls=is_tls)
         # Like etcd's client, ignore a URL's user info, path, query and fragment.
         authority = rest.partition("#")[0].partition("?")[0].partition("/")[0]
-        host, port = split_host_port(authority.rpartition("@")[2] if separator else authority)
         if separator:
-            host = host.replace("%25", "%", 1)  # before an IPv6 zone
-        elif not (port := port.removeprefix("+")).isdigit():
-            with suppress(OSError, ValueError):
-                port = str(socket.getservbyname(port, "tcp"))
+            _, _, authority = authority.rpartition("@")
+        host, port = split_host_port(authority)
+        if separator:
+            # In a URL, the percent sign before an IPv6 zone is escaped.
+            host = host.replace("%25", "%", 1)
+        else:
+            port = port.removeprefix("+")
+            if not port.isdigit():  # it may be a service name, such as "http"
+                with suppress(OSError, ValueError):
+                    port = str(socket.getservbyname(port, "tcp"))
         if not port.isdigit() or int(port) > PORT_MAX:
             raise ValueError(f"no port in endpoint {text}")
         try:

@@ -144,7 +144,7 @@ class HttpCall(Call):
         self._count(self._body_bytes if is_collected or body.is_held else body.buffered_bytes)
         if self._handler is not None:  # a delayed request gets no more window, and no timeout
             return
-        is_ready = not body.is_full if is_collected else not body.buffered_bytes
+        is_ready = (not body.is_full) if is_collected else (not body.buffered_bytes)
         if is_ready and not (body.is_held or self.is_input_over or self.waiting_bytes):
             # If the length is unknown, the window grows with the body.
             missing_bytes = body.left_bytes or max(self._body_bytes, SMALL_BYTES_MAX)
@@ -189,7 +189,7 @@ class HttpCall(Call):
         self._enqueue(data)
         self._total_queued_bytes += len(data)
         if self._send_timer is None:
-            self._check_progress(-1)
+            self._check_progress(-1)  # the first check always passes, and starts the timer
 
     def send_frame(self, available_bytes: int) -> int:
         """Send at most `available_bytes` of the queued body, and return how many were sent."""

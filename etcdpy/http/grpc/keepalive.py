@@ -60,7 +60,7 @@ class Keepalive:
         self._is_awaiting = connection.has_calls or self._params.permit_without_stream
         if self._is_awaiting:
             connection.send_ping()
-        self.due_s = now_s + (
-            self._params.ping_timeout_s if self._is_awaiting else self._params.interval_s
-        )
+            self.due_s = now_s + self._params.ping_timeout_s
+        else:
+            self.due_s = now_s + self._params.interval_s
         return True

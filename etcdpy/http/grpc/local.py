@@ -57,8 +57,8 @@ class InProcessServer:
         """Return a client with its own connection, which acts with these certificate names.
 
         Its calls are counted and limited as those of `origin`. `window` limits the unread bytes of
-        a response. `find_stall` is that of the connection for which it acts, and `is_awaited` that
-        of the request.
+        a response. If it acts for a remote client, `find_stall` reports whether that client has
+        stopped reading, and `is_awaited` whether it still waits for the response.
         """
         info = _ANONYMOUS
         if certificate_names:

@@ -129,10 +129,11 @@ class LocalStream:
         self._reader = None if is_raw else MessageReader(WINDOW_MAX, is_gzip=False)
         self._read_bytes = 0  # since the call's window was last replenished
         self._unsent: list[bytes] = []
-        self._has_input = False  # the call has been given something
+        self._has_input = False  # `_dispatch` has passed input to the call
         self._is_finished = False
         self._is_due = False  # `_flush` is scheduled
-        self._delayed_ns = 0  # since when the requests have waited for their turn, if they do
+        # The time at which the requests began to wait for their turn, or 0 if they do not wait.
+        self._delayed_ns = 0
         if head.is_valid and not head.has_default_headers:  # compressing would only cost time
             head = head.with_timeout(head.timeout_ns)
         metrics = server.metrics.get(head.path, NO_METRICS)

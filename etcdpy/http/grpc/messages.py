@@ -33,7 +33,8 @@ class MessageReader:
         self._data = b""
         self._at = 0  # the first unread byte of `_data`
         self._later: list[bytes] = []  # received after `_data`
-        self.needed_bytes = PREFIX_BYTES  # of the next message, as far as that is known
+        # The size of the next message with its prefix, or of the prefix alone until that is read.
+        self.needed_bytes = PREFIX_BYTES
         self.unread_bytes = 0
 
     def feed(self, data: bytes) -> None:
@@ -72,6 +73,7 @@ class MessageReader:
         self.needed_bytes = size + PREFIX_BYTES
         if self.unread_bytes < self.needed_bytes:
             return False
+        # If the rest of the message is in `_later`, the second call joins it to `_data`.
         return len(data) - at >= self.needed_bytes or self.is_whole()
 
     def pop(self) -> bytes:
@@ -85,6 +87,7 @@ class MessageReader:
         if self._at == len(data):
             self._data = b""
             self._at = 0
+        # The first byte of the prefix is the compressed flag.
         return _unpack(message, self._size_max) if data[at] else message
 
 
@@ -125,4 +128,5 @@ def pack(message: bytes, *, is_gzip: bool = False) -> bytes:
         packer = zlib.compressobj(wbits=_GZIP_BITS)
         message = packer.compress(message) + packer.flush()
         return b"\x01" + len(message).to_bytes(4, "big") + message
+    # The length fits four bytes, so the first byte, the compressed flag, is 0.
     return len(message).to_bytes(PREFIX_BYTES, "big") + message

@@ -89,8 +89,10 @@ class CallMeter:
         if origin.is_internal:
             return
         token = call.head.token
-        account = origin.account if token is None else origin.v3_users.find(token) or origin.account
-        if account.due and self._find_prefix is None:  # as for a keep-alive
+        account = origin.account
+        if token is not None:
+            account = origin.v3_users.find(token) or account
+        if account.due and self._find_prefix is None:  # a keep-alive, for example, has no prefix
             account.bytes_out += size_bytes
         else:
             self._usage.add_sent(account.client, self._prefix_of(call.request), size_bytes)

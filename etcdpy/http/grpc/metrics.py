@@ -44,6 +44,7 @@ class Latencies:
 
     def observe(self, took_ns: int) -> None:
         """Count one call."""
+        # Most calls fall into the first bucket, which ends at 1 ms and needs no search.
         self.counts[0 if took_ns <= 1_000_000 else bisect_left(_BOUNDS_NS, took_ns)] += 1
         self.total_ns += took_ns
 
@@ -92,7 +93,8 @@ class CallMetrics:
         self.sent = 0
         self.slow_log = slow
         self.internal: CallMetrics | None = None
-        # The method's `CallMeter`, under each occasion on which it has something to do.
+        # Each of these is the method's `CallMeter` if that must see requests, response messages or
+        # the ends of calls, respectively.
         self.request_meter: CallMeter | None = None
         self.part_meter: CallMeter | None = None
         self.end_meter: CallMeter | None = None

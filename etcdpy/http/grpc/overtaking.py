@@ -9,7 +9,7 @@ from typing import Final
 from etcdpy.http.grpc.calls import Call
 from etcdpy.http.http2.frames import DATA, HEADER_SIZE, NO_STREAM, PING, WINDOW_UPDATE
 
-#: How much of one read can pass. It is handled outside the read budget.
+#: The most bytes of one read that may overtake, because they are handled outside the read budget.
 URGENT_BYTES_MAX: Final = 4096
 _unpack_header: Final = Struct(">HBBB4s").unpack_from
 
@@ -29,14 +29,18 @@ class Overtaking:
         self._calls = calls
         self._skip_bytes = skip_bytes  # the rest of the current frame
         self._header = b""  # an incomplete frame header
-        self._queued_bytes = 0  # of all input that did not pass
+        # The total size of the input that was queued instead of overtaking.
+        self._queued_bytes = 0
         self._ends: dict[bytes, int] = {}  # the position after each stream's last queued DATA frame
+        # `_ends` is pruned when it has more entries than this.
         self._ends_max = 0
 
     def split(self, data: bytes, waiting_bytes: int, *, may_pass: bool) -> tuple[bytes, bytes]:
-        """Return the frames of `data` that pass the `waiting_bytes` before it, and the rest."""
+        """Split `data` into the frames that overtake the `waiting_bytes` queued, and the rest."""
         done_bytes = self._queued_bytes - waiting_bytes
-        begin = len(self._header)  # of the input that is not queued yet
+        # `begin` is the offset of the first byte that is not queued yet. The previous call has
+        # already queued the incomplete header.
+        begin = len(self._header)
         data = self._header + data
         at = self._skip_bytes
         urgent = b""
@@ -44,7 +48,9 @@ class Overtaking:
         while len(data) - at >= HEADER_SIZE:
             high, low, kind, flags, stream = _unpack_header(data, at)
             stop = at + HEADER_SIZE + high * 256 + low
-            fits = at >= begin and stop <= min(len(data), at + URGENT_BYTES_MAX - len(urgent))
+            # A frame can overtake only if all of it is in this read, and within the size limit.
+            room_bytes = URGENT_BYTES_MAX - len(urgent)
+            fits = at >= begin and stop <= min(len(data), at + room_bytes)
             if may_pass and fits and not flags and self._is_urgent(kind, stream, done_bytes):
                 rest.append(data[begin:at])
                 self._queued_bytes += at - begin

@@ -90,14 +90,15 @@ class FrameReader:
         self._rate_limiter = FrameRateLimiter(server.clock)
         self._pings = PingPolicy(server.limits.ping_min_s)
         self.last = NO_STREAM  # the highest stream ID that the client has opened
-        self._last_before = NO_STREAM  # before the current `read`
+        self._last_before = NO_STREAM  # `last` before the current `read`
         self._received_bytes = 0  # since the last window update
         self.has_preface = False
         self._block: PartialHeaderBlock | None = None
         self.has_more = False  # `read` stopped early so that other connections can run
         self.is_final = False  # the final GOAWAY was sent, so new streams are refused
         self._timed: list[bytes] = []  # the streams with a deadline from the current `read`
-        self.token: bytes | None = None  # of the latest call; it identifies the client
+        # The auth token of the latest call, which identifies the client.
+        self.token: bytes | None = None
         self.waited_ns = 0  # how long the input of the current `read` has waited for its turn
 
     def read(self, data: bytes) -> int:
@@ -114,9 +115,9 @@ class FrameReader:
         sender = self._sender
         self.has_more = False
         self._last_before = self.last
-        enough = sender.dispatched_count + CONCURRENT_MESSAGES_MAX
+        dispatched_max = sender.dispatched_count + CONCURRENT_MESSAGES_MAX
         while end - at >= HEADER_SIZE and not sender.is_writing_paused:
-            if sender.dispatched_count >= enough:
+            if sender.dispatched_count >= dispatched_max:
                 self.has_more = True
                 break
             high, low, kind, flags, stream = _unpack_header(data, at)
@@ -276,7 +277,7 @@ class FrameReader:
             return
         if flags & frames.PADDED:
             payload = unpad(payload)
-        is_last = flags & END_STREAM != 0
+        is_last = (flags & END_STREAM) != 0
         if not payload and not is_last:
             self._spend(1)
         call.on_data(payload, is_last=is_last)
@@ -333,7 +334,7 @@ class FrameReader:
         elif kind == HEADERS:
             block = strip(flags, payload)
             if flags & END_HEADERS:
-                self._open(stream, flags & END_STREAM != 0, block)
+                self._open(stream, (flags & END_STREAM) != 0, block)
             else:
                 self._block = PartialHeaderBlock(stream, flags, block)
         elif kind == frames.SETTINGS:
@@ -352,7 +353,7 @@ class FrameReader:
         block.add(payload)
         if flags & END_HEADERS:
             self._block = None
-            self._open(stream, block.flags & END_STREAM != 0, block.data)
+            self._open(stream, (block.flags & END_STREAM) != 0, block.data)
 
     def _handle_reset(self, stream: bytes, payload: bytes) -> None:
         if stream > self.last or stream == NO_STREAM:
@@ -363,7 +364,7 @@ class FrameReader:
         if call is None or call.is_begun:
             self._rate_limiter.spend_late_reset(self._sender.sent_count)
         # Clients reset the calls that time out, and a slow member may read both frames at once.
-        # This allows nothing new: a short deadline also ends a call without a response.
+        # So those resets are free. A short deadline could end a call without a response anyway.
         elif call.head.timeout_ns is None:
             age_ns = perf_counter_ns() - self.waited_ns - call.began_ns
             if stream > self._last_before or age_ns < RAPID_RESET_MS * NS_PER_MS:
@@ -382,6 +383,7 @@ class FrameReader:
         self._spend(SETTINGS_COST)
         # Acknowledge first: the client applies its new settings only to frames after the ACK.
         sender.put(frames.frame(frames.SETTINGS, frames.ACK, NO_STREAM, b""))
+        # Each setting has a key of two bytes and a value of four.
         for at in range(0, len(payload), 6):
             key = int.from_bytes(payload[at : at + 2], "big")
             value = int.from_bytes(payload[at + 2 : at + 6], "big")

@@ -126,11 +126,11 @@ class ReceiveQueue:
     def drain(self, is_admitted: bool = False) -> None:
         """Dispatch complete messages, unless earlier responses are still queued for the client."""
         call = self._call
-        enough = call.sender.dispatched_count + CONCURRENT_MESSAGES_MAX
+        dispatched_max = call.sender.dispatched_count + CONCURRENT_MESSAGES_MAX
         self._is_waiting_for_data = False
         try:
             while not (self._is_closed or call.waiting_bytes or self.is_reading_paused):
-                if call.sender.dispatched_count >= enough:
+                if call.sender.dispatched_count >= dispatched_max:
                     call.sender.schedule_read(call.head.token, self.drain)
                     break
                 is_whole = self._reader.is_whole()
@@ -148,12 +148,13 @@ class ReceiveQueue:
     def _claim(self, is_whole: bool) -> bool:
         """Claim the memory for the next message, if it needs a claim; return whether it has it.
 
-        Raises: RpcError if it has arrived early, and does not fit.
+        Raises: RpcError if the part that arrived before the grant does not fit.
         """
         call = self._call
         sender = self._call.sender
         size = self._reader.needed_bytes
-        if call.has_message and not call.method.is_stream:  # it is ignored, and gets no window
+        # A further message of a unary call is ignored, and gets no window.
+        if call.has_message and not call.method.is_stream:
             return True
         admission = sender.admission
         claim = admission.claims.get(call)
@@ -195,7 +196,7 @@ class ReceiveQueue:
             return False
         message = self._reader.pop()
         if admission.claims and not (is_charged or call.charged_bytes):
-            admission.release_claim(call)  # the call may last for ever
+            admission.release_claim(call)  # an uncharged call may never end
         if is_first or method.is_stream:  # further messages of a unary call are ignored
             if is_first:
                 admission.forget(call)

@@ -144,7 +144,8 @@ class HeadReader:
         if at >= len(fields) or fields[at][0] != _TIMEOUT:
             return None
         others = fields.copy()
-        timeout_ns = _parse_timeout(others.pop(at)[1])
+        _, timeout = others.pop(at)
+        timeout_ns = _parse_timeout(timeout)
         known = self._timed.get(tuple(others))
         return None if known is None or timeout_ns < 0 else known.with_timeout(timeout_ns)
 
@@ -165,7 +166,7 @@ class HeadReader:
 def oversized_head() -> Head:
     """Return the head of a call whose fields exceed the size limit."""
     head = Head()
-    head.rejection = Rejection(b"", 0, "", FRAME_SIZE_ERROR)
+    head.rejection = Rejection(b"", 0, "", reset=FRAME_SIZE_ERROR)
     head.is_valid = False
     return head
 
@@ -208,7 +209,7 @@ def _handle_other(head: Head, field: Field) -> None:
     if name == b"grpc-encoding":
         head.encoding = b"" if value == b"identity" else value
     elif name == b"connection" or name.startswith(b":"):  # an unknown or repeated pseudo-header
-        head.rejection = Rejection(b"", 0, "", PROTOCOL_ERROR)
+        head.rejection = Rejection(b"", 0, "", reset=PROTOCOL_ERROR)
     else:
         if name == b"token" or (name == b"authorization" and head.token is None):
             head.token = value.removeprefix(b"Bearer ")
@@ -249,7 +250,8 @@ def _validate(head: Head, content_type: bytes) -> None:
     is_reset = rejection is not None and rejection.reset
     subtype = b""
     if content_type != GRPC:
-        if content_type[len(GRPC) : len(GRPC) + 1] in (b"+", b";") and content_type[:16] == GRPC:
+        separator = content_type[len(GRPC) : len(GRPC) + 1]
+        if separator in (b"+", b";") and content_type.startswith(GRPC):
             subtype = content_type[len(GRPC) + 1 :]
         elif not is_reset:
             text = f"invalid gRPC request content-type {_quote(content_type)}"
@@ -260,7 +262,9 @@ def _validate(head: Head, content_type: bytes) -> None:
         head.rejection = Rejection(b"405", Code.INTERNAL, text)
     if subtype or head.encoding == GZIP:
         head.has_default_headers = False
-        head.begin_block = b"\x88" + literal(b"content-type", GRPC + (subtype and b"+" + subtype))
+        response_type = GRPC + b"+" + subtype if subtype else GRPC
+        # The first byte is ":status: 200", by its index in HPACK's static table.
+        head.begin_block = b"\x88" + literal(b"content-type", response_type)
         if head.encoding:
             head.begin_block += literal(b"grpc-encoding", head.encoding)
 

@@ -77,7 +77,8 @@ class SenderGroup:
         self.soon: Callable[[Callable[[], None]], object] = loop.call_soon
         self.read_budget = ReadBudget(loop.call_soon, clock)
         self.message_bytes_max = message_bytes_max
-        self.large_requests: LargeRequests | None = None  # in-process calls have claimed already
+        # It stays None for in-process calls, whose callers have already claimed the memory.
+        self.large_requests: LargeRequests | None = None
         self.wide_windows = WideWindows()
         self.sent_bytes = 0
 
@@ -138,7 +139,8 @@ class Sender:
         self._parts: list[bytes | memoryview] = []
         self._is_in_pieces = False  # `_parts` holds large pieces that should not be copied
         self._is_flush_due = False
-        self._long_bytes = 0  # of multi-frame messages that were batched since the last flush
+        # The size of the multi-frame messages that were batched since the last flush.
+        self._long_bytes = 0
         self.transport: asyncio.Transport | None = None
         self.calls: dict[bytes, Call] = {}  # by stream ID
         # Calls that have queued data and an open window.
@@ -153,8 +155,10 @@ class Sender:
         self.has_unprocessed_frames = False  # unprocessed frames remain, which may contain calls
         self.window = WINDOW_DEFAULT
         self.initial_window = WINDOW_DEFAULT
-        self._owes_ack = False  # of a bandwidth ping
-        self._ack_window = 0  # that ACK must not wait once `window` is below this
+        # A bandwidth ping has not been acknowledged yet.
+        self._owes_ack = False
+        # Once `window` is below this, the ACK of a bandwidth ping must not be delayed.
+        self._ack_window = 0
         self._begin_sample(0)
         self.sent_count = 0  # responses and response frames, for the rate limits
         self.dispatched_count = 0  # request messages passed to their methods
@@ -191,7 +195,7 @@ class Sender:
         self.sent_count += 1
         self._parts += (
             _BEGIN, stream, HEADERS_INDEXED,
-            _pack_data_head(size + PREFIX_BYTES << 8, stream, size), message,
+            _pack_data_head((size + PREFIX_BYTES) << 8, stream, size), message,
             _END, stream, TRAILERS_INDEXED,
         )  # fmt: skip
         if not self._is_flush_due:
@@ -235,6 +239,7 @@ class Sender:
         parts += (_pack_data_head(FRAME_BYTES_MAX << 8, stream, size), message[:_FIRST_FRAME_BYTES])
         for at in range(_FIRST_FRAME_BYTES, size, FRAME_BYTES_MAX):
             piece = message[at : at + FRAME_BYTES_MAX]
+            # The header has three bytes of length, then the type DATA and the flags, both 0.
             parts += ((len(piece) << 16).to_bytes(5, "big"), stream, piece)
             self.sent_count += 1
 
@@ -332,6 +337,7 @@ class Sender:
         left_bytes = _BYTES_PER_ITERATION_MAX - self._long_bytes
         is_urgent = False
         while self.ready and self.can_send and left_bytes > 0:
+            # Urgent and ordinary frames alternate while there are urgent calls.
             is_urgent = bool(self._urgent) and not is_urgent
             stream = next(iter(self._urgent)) if is_urgent else next(iter(self.ready))
             call = self.ready[stream]
@@ -344,6 +350,7 @@ class Sender:
         """Add one DATA frame to the batch."""
         self.window -= size
         self.dequeued_bytes += size
+        # The header has the length, then the type DATA and the flags, both 0, then the stream ID.
         head = b"".join([size.to_bytes(3, "big"), b"\x00\x00", stream])
         self._parts.append(head)
         self._parts += pieces

@@ -165,7 +165,8 @@ class GrpcServer(SenderGroup):
         self.metrics: dict[bytes, CallMetrics] = {}
         self.add_methods(grpc.methods)
         self.received_bytes = 0
-        self.http_received_bytes = 0  # the share of the two totals that is not gRPC
+        # The parts of `received_bytes` and `sent_bytes` that are not gRPC.
+        self.http_received_bytes = 0
         self.http_sent_bytes = 0
         self._grpc_received_bytes = 0  # as last reported
         self._grpc_sent_bytes = 0
@@ -176,9 +177,12 @@ class GrpcServer(SenderGroup):
         self._is_stall_check_due = False
         self._due: list[Sender] = []
         self._is_bulk_due = False
-        self._bulk: list[Sender] = []  # those of the current flush that have queued data
-        self.send_turns: FairQueue[Sender] = FairQueue()  # those with queued data beyond the budget
-        self._pinged: dict[Sender, None] = {}  # those that may owe the ACK of a bandwidth ping
+        # The senders of the current flush that have queued data.
+        self._bulk: list[Sender] = []
+        # The senders whose queued data has to wait because the budget was used up.
+        self.send_turns: FairQueue[Sender] = FairQueue()
+        # The senders that may owe the ACK of a bandwidth ping.
+        self._pinged: dict[Sender, None] = {}
 
     def add_methods(self, methods: dict[bytes, Method]) -> None:
         """Serve more methods, each with the metrics through which it is counted and audited."""

@@ -8,7 +8,9 @@ _HEX = b"0123456789ABCDEFabcdef"
 def status_block(code: int, text: str) -> bytes:
     """Return the header block with `grpc-status` and `grpc-message`."""
     status = literal(b"grpc-status", b"%d" % code)
-    return status + literal(b"grpc-message", escape(text)) if text else status
+    if not text:
+        return status
+    return status + literal(b"grpc-message", escape(text))
 
 
 def escape(text: str) -> bytes:
@@ -17,7 +19,9 @@ def escape(text: str) -> bytes:
     if data.isascii() and text.isprintable() and b"%" not in data:
         return data
     return b"".join(
-        b"%c" % byte if 0x20 <= byte <= 0x7E and byte != 0x25 else b"%%%02X" % byte for byte in data
+        # Printable ASCII stays as it is, except for the percent sign, 0x25.
+        b"%c" % byte if 0x20 <= byte <= 0x7E and byte != 0x25 else b"%%%02X" % byte
+        for byte in data
     )
 
 
@@ -27,5 +31,9 @@ def unescape(text: bytes) -> str:
     out = [first]
     for part in parts:
         is_escape = len(part) >= 2 and not part[:2].strip(_HEX)
-        out.append(bytes((int(part[:2], 16),)) + part[2:] if is_escape else b"%" + part)
+        if is_escape:
+            byte = int(part[:2], 16)
+            out.append(bytes((byte,)) + part[2:])
+        else:
+            out.append(b"%" + part)
     return b"".join(out).decode("utf-8", "replace")
