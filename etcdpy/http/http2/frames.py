@@ -70,7 +70,8 @@ class Http2ConnectionError(Exception):
 
 def frame(kind: int, flags: int, stream: bytes, payload: bytes) -> bytes:
     """Encode a frame; `stream` is the stream ID as four bytes."""
-    return b"".join([(len(payload) << 16 | kind << 8 | flags).to_bytes(5, "big"), stream, payload])
+    size_kind_flags = (len(payload) << 16) | (kind << 8) | flags
+    return b"".join([size_kind_flags.to_bytes(5, "big"), stream, payload])
 
 
 def headers(flags: int, stream: bytes, block: bytes) -> bytes:

@@ -130,14 +130,15 @@ class HpackDecoder:
                 if first > 0x80 and first != 0xFF:  # the common case: a one-byte indexed field
                     fields.append(table[first - 0x80])
                     at += 1
-                elif first == _NEWEST_NAME and block[at + 1] & 0x7F != 0x7F:
+                elif first == _NEWEST_NAME and (block[at + 1] & 0x7F) != 0x7F:
                     # A short new value for the newest name, as for each timeout of Go's client.
                     begin = at + 2
                     at = begin + (block[at + 1] & 0x7F)
                     value = block[begin:at]
-                    if block[begin - 1] >= 0x80:
+                    if block[begin - 1] >= 0x80:  # the value is Huffman-coded
                         value = _STRING_CACHE.get(value) or _decompress(value)
-                    fields.append(self._add((table[_STATIC_COUNT + 1][0], value)))
+                    newest_name = table[_STATIC_COUNT + 1][0]
+                    fields.append(self._add((newest_name, value)))
                 else:
                     at = self._read_other(block, at, fields)
             if at > end:
@@ -153,11 +154,11 @@ class HpackDecoder:
         """Decode any one instruction, and return its end. Raises: IndexError, ValueError."""
         first = block[at]
         self._at = at
-        if first >= 0x80:
+        if first >= 0x80:  # an indexed field
             fields.append(self._entry(self._int(block, 0x7F)))
-        elif first >= 0x40:
+        elif first >= 0x40:  # a literal that is added to the table
             fields.append(self._add(self._literal(block, 0x3F)))
-        elif first >= 0x20:
+        elif first >= 0x20:  # a table size update
             if fields:
                 raise ValueError("table size update after a header field")
             self._resize(self._int(block, 0x1F))
@@ -254,7 +255,7 @@ def encode_string(text: bytes) -> bytes:
     size -= 127
     head = [127]
     while size >= 128:
-        head.append(size & 0x7F | 0x80)
+        head.append((size & 0x7F) | 0x80)
         size >>= 7
     head.append(size)
     return bytes(head) + text

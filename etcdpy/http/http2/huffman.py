@@ -42,14 +42,14 @@ def _short_table(codes: dict[int, tuple[int, int]]) -> list[int]:
         spare = _SHORT_BITS - size
         if spare >= 0:
             for rest in range(1 << spare):
-                table[code << spare | rest] = symbol << 8 | size
+                table[(code << spare) | rest] = (symbol << 8) | size
     return table
 
 
 _CODES: Final = _codes()
 _SHORT: Final[list[int]] = _short_table(_CODES)
 _LONG: Final[dict[int, int]] = {  # keyed by the code with a leading 1 bit, which marks its length
-    1 << size | code: symbol for symbol, (code, size) in _CODES.items() if size > _SHORT_BITS
+    (1 << size) | code: symbol for symbol, (code, size) in _CODES.items() if size > _SHORT_BITS
 }
 _LONG_BITS_MAX: Final = max(size for _, size in _CODES.values())
 
@@ -59,7 +59,7 @@ def decompress(data: bytes) -> bytes:
     text = bytearray()
     bits = count = 0  # the bits not yet decoded, and their number
     for byte in data:
-        bits = bits << 8 | byte
+        bits = (bits << 8) | byte
         count += 8
         while count >= _SHORT_BITS:
             symbol_and_size = _SHORT[bits >> (count - _SHORT_BITS)]
@@ -71,12 +71,13 @@ def decompress(data: bytes) -> bytes:
                 if not size:
                     break
                 count -= size
-                text.append(_LONG[1 << size | bits >> count])
+                text.append(_LONG[(1 << size) | (bits >> count)])
             bits &= (1 << count) - 1
     while 0 < count < _SHORT_BITS:  # the last short codes, then padding of 1 bits
         spare = _SHORT_BITS - count
-        symbol_and_size = _SHORT[bits << spare | (1 << spare) - 1]
-        if not symbol_and_size or symbol_and_size & 0xFF > count:
+        padding = (1 << spare) - 1
+        symbol_and_size = _SHORT[(bits << spare) | padding]
+        if not symbol_and_size or (symbol_and_size & 0xFF) > count:
             break
         count -= symbol_and_size & 0xFF
         text.append(symbol_and_size >> 8)
@@ -92,7 +93,8 @@ def _long_size(bits: int, count: int) -> int:
     Raises: ValueError for an invalid code.
     """
     for size in range(_SHORT_BITS + 1, min(count, _LONG_BITS_MAX) + 1):
-        if 1 << size | bits >> (count - size) in _LONG:
+        code = bits >> (count - size)
+        if ((1 << size) | code) in _LONG:
             return size
     if count >= _LONG_BITS_MAX:
         raise ValueError("invalid Huffman code")

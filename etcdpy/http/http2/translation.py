@@ -67,7 +67,8 @@ def format_request(fields: list[Field], *, has_body: bool) -> bytes | None:
 def encode_response(head: bytes) -> bytes:
     """Return the header block for an HTTP/1 response head, given without its empty line."""
     lines = head.split(b"\r\n")
-    status = _STATUS + encode_string(lines[0].split(b" ", 2)[1])
+    status_code = lines[0].split(b" ", 2)[1]  # from a line such as "HTTP/1.1 200 OK"
+    status = _STATUS + encode_string(status_code)
     return status + b"".join(map(_encode_line, lines[1:]))
 
 
