@@ -52,7 +52,7 @@ def server_context(settings: TlsSettings, protocols: list[str]) -> ssl.SSLContex
         context.load_verifier()
     else:
         _set_up(context, settings)
-        context.num_tickets = 1  # as in Go; OpenSSL's second one makes each handshake slower
+        context.num_tickets = 1  # as in Go; a second ticket would slow down each handshake
     return context
 
 
@@ -77,8 +77,9 @@ def client_context(settings: TlsSettings, *, is_blocking: bool = False) -> ssl.S
     if not is_blocking:
         context.load_verifier()
     elif any(_BASIC_CONSTRAINTS not in authority for authority in context.load_authorities()):
-        # Only in strict mode does OpenSSL reject such a CA, and so leave the decision to our
-        # verifier. For other CAs, that mode would cause many needless second connections.
+        # Only in strict mode does OpenSSL reject a CA without basic constraints, and so leave the
+        # decision to our verifier. For other CAs, that mode would cause many needless second
+        # connections.
         context.verify_flags |= ssl.VERIFY_X509_STRICT
     return context
 

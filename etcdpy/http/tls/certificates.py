@@ -77,14 +77,15 @@ def _revoked_serials(content: bytes) -> Iterator[int]:
     fields = signed.children()
     at = 1 if fields[0].tag == Tag.INTEGER else 0  # the version may be left out
     expect(fields[at].tag == fields[at + 1].tag == Tag.SEQUENCE)  # algorithm, issuer
-    expect(fields[at + 2].tag in _TIMES)
+    expect(fields[at + 2].tag in _TIMES)  # the time of this update
     at += 3
     if at < len(fields) and fields[at].tag in _TIMES:  # the next update
         at += 1
     if at == len(fields) or fields[at].tag != Tag.SEQUENCE:  # nothing is revoked
         return
     for entry in fields[at].children():
-        yield entry.children()[0].integer()
+        serial = entry.children()[0]
+        yield serial.integer()
 
 
 def _canonical_ip(text: str) -> str:

@@ -131,7 +131,8 @@ class _ChainSearch:
         if not issuer.can_sign or not is_signed_by(chain[-1], issuer):
             return False
         reason = _find_defect(issuer, self.now_s)
-        if issuer.path_length_max is not None and len(chain) - 1 > issuer.path_length_max:
+        intermediates_count = len(chain) - 1
+        if issuer.path_length_max is not None and intermediates_count > issuer.path_length_max:
             reason = reason or RejectionReason.PATH_LENGTH
         self.reason = reason or self.reason
         return reason is None

@@ -14,7 +14,7 @@ from etcdpy.http.tls.rejections import RejectionReason, rejection
 from etcdpy.http.tls.transport import RECORD_BYTES_MAX
 from etcdpy.http.tls.verifier import Verifier
 
-#: Every record is read with this, and `super` and `min` would double the overhead.
+#: `read` calls this for every record, where `super()` and `min()` would double the overhead.
 _read: Final = ssl.SSLObject.read
 
 

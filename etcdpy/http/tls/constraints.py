@@ -61,7 +61,8 @@ def _is_within(name: Name, constraint: bytes) -> bool:
             return False  # Go does not count a mapped IPv4 address as part of an IPv6 network
         network = int.from_bytes(constraint[:size])
         mask = int.from_bytes(constraint[size:])
-        return len(constraint) == 2 * size and (int.from_bytes(name.value) ^ network) & mask == 0
+        differing_bits = (int.from_bytes(name.value) ^ network) & mask
+        return len(constraint) == 2 * size and differing_bits == 0
     domain = _domain_of(name)
     if name.kind == NameKind.EMAIL and b"@" in constraint:
         local, _, host = constraint.rpartition(b"@")
@@ -77,9 +78,8 @@ def _covers(name: Name, constraint: bytes) -> bool:
     if name.kind == NameKind.IP or (name.kind == NameKind.EMAIL and b"@" in constraint):
         return False
     first, _, parent = _domain_of(name).partition(b".")
-    return (
-        first.startswith(b"*") and bool(parent) and constraint.lower().partition(b".")[2] == parent
-    )
+    _, _, constraint_parent = constraint.lower().partition(b".")
+    return first.startswith(b"*") and bool(parent) and constraint_parent == parent
 
 
 def has_valid_policies(chain: Sequence[Certificate]) -> bool:
@@ -97,7 +97,7 @@ def has_valid_policies(chain: Sequence[Certificate]) -> bool:
         named = policies.asserted - {_ANY_POLICY}
         kept = set(named) if _ANY_POLICY in valid else valid & named
         takes_any = _ANY_POLICY in policies.asserted and (inhibit_any > 0 or is_self_issued)
-        valid = kept | valid if takes_any else kept
+        valid = (kept | valid) if takes_any else kept
         if not is_self_issued:
             explicit -= 1
         if at == 0:

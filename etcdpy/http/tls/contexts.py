@@ -62,14 +62,15 @@ class ServerTls(_Tls):
         protocols = [HTTP2, HTTP1] if has_http2 else [HTTP1]
         super().__init__(settings, lambda: building.server_context(settings, protocols))
         self.check()
-        #: The same, but a client that offers both protocols gets HTTP/1.
+        #: Contexts from the same files, with which a client that offers both protocols gets HTTP/1.
         self.preferring_http1 = _Tls(
             settings, lambda: building.server_context(settings, protocols[::-1])
         )
         #: Returns a client's common names, if they identify users.
         #: Raises: CertificateRejectedError.
         self.verify_client = verification.ClientVerifier(settings).verify_client
-        #: Returns the transport of an accepted socket. Each use of a lazy module costs an import.
+        #: Returns the transport of an accepted socket. The class is stored here, because each use
+        #: of a lazy module costs an import.
         self.make_transport = transport.TlsTransport
 
 

@@ -56,11 +56,13 @@ class Element(NamedTuple):
         arcs = []
         arc = 0
         for byte in content:
-            expect(arc < 1 << 128 and (arc > 0 or byte != 0x80))
-            arc = arc << 7 | byte & 0x7F
+            is_leading_zero = arc == 0 and byte == 0x80
+            expect(arc < (1 << 128) and not is_leading_zero)
+            arc = (arc << 7) | (byte & 0x7F)
             if byte < 0x80:
                 arcs.append(arc)
                 arc = 0
+        # The first number encodes two arcs, as 40 * first + second. The first is at most 2.
         first = min(arcs[0] // 40, 2)
         return ".".join(map(str, (first, arcs[0] - 40 * first, *arcs[1:])))
 
@@ -73,9 +75,9 @@ def elements(content: bytes) -> Iterator[Element]:
         start = at
         tag = content[at]
         size = content[at + 1]
-        expect(tag & 0x1F != 0x1F)  # multi-byte tags are not supported
+        expect((tag & 0x1F) != 0x1F)  # multi-byte tags are not supported
         at += 2
-        if size & 0x80:
+        if size & 0x80:  # the low bits give the number of bytes that hold the size
             count = size & 0x7F
             expect(0 < count <= 4)
             size = int.from_bytes(content[at : at + count], "big")

@@ -155,5 +155,6 @@ def der_of(certificate: crypto.X509) -> bytes:
 def reason_of(error: SSL.Error) -> str:
     """Return OpenSSL's last reason for an error, spelled as `ssl` spells it."""
     queue = error.args[0] if error.args else None
+    # Each entry of the error queue is a library, a function and a reason.
     text = queue[-1][2] if isinstance(queue, list) and queue else "unknown error"
     return str(text).upper().replace(" ", "_")

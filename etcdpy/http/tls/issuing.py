@@ -79,7 +79,7 @@ class Issuer(NamedTuple):
         return builder.sign(self.key, hashes.SHA256())
 
     def _identify(self) -> x509.AuthorityKeyIdentifier:
-        """Another tool may have derived the CA's key identifier differently."""
+        """Return the CA's key identifier. Prefer its own: another tool may derive it otherwise."""
         for extension in self.certificate.extensions:
             if isinstance(own := extension.value, x509.SubjectKeyIdentifier):
                 return x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(own)

@@ -95,10 +95,12 @@ class Libssl:
         check = CHAIN_CHECK.get(None)
         code = check(tuple(map(self._encode, shown))) if check else RejectionReason.MALFORMED
         if code in (RejectionReason.UNKNOWN_AUTHORITY, RejectionReason.UNSUPPORTED_KEY):
-            # Our rules skip weak keys and signatures. OpenSSL names them, which gives the remedy.
+            # Our verifier skips weak keys and signatures without saying so. Ask OpenSSL, whose
+            # reason tells the operator what to fix.
             library.X509_verify_cert(store)
-            opinion = library.X509_STORE_CTX_get_error(store)
-            code = opinion if opinion in WEAKNESSES else code
+            openssl_code = library.X509_STORE_CTX_get_error(store)
+            if openssl_code in WEAKNESSES:
+                code = openssl_code
         library.X509_STORE_CTX_set_error(store, code)
         return 0 if code else 1
 

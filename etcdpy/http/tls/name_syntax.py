@@ -41,5 +41,8 @@ def parse_uri_host(text: bytes) -> bytes:
 def is_network(value: bytes) -> bool:
     """Return whether the value is an IP address followed by a mask of leading ones."""
     size = len(value) // 2
-    host_bits = int.from_bytes(value[size:]) ^ ((1 << 8 * size) - 1)
-    return len(value) in (8, 32) and host_bits & (host_bits + 1) == 0
+    all_ones = (1 << (8 * size)) - 1
+    host_bits = int.from_bytes(value[size:]) ^ all_ones
+    # Adding 1 clears all host bits only if they form a single run of ones at the end.
+    is_contiguous = (host_bits & (host_bits + 1)) == 0
+    return len(value) in (8, 32) and is_contiguous  # IPv4 or IPv6

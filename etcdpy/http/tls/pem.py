@@ -109,7 +109,8 @@ def decode_authorities(content: bytes) -> list[bytes]:
     for block in _BLOCK.finditer(content.removeprefix(_BYTE_ORDER_MARK)):
         if block[1] in _AUTHORITIES:
             with contextlib.suppress(ValueError):
-                authorities[base64.b64decode(block[0].split(b"-----")[2])] = None
+                encoded = block[0].split(b"-----")[2]  # the text between the BEGIN and END lines
+                authorities[base64.b64decode(encoded)] = None
     return list(authorities)
 
 

@@ -34,7 +34,8 @@ def record_end_offset(data: bytes, start: int) -> int:
     """
     if len(data) < start + HEADER_BYTES:
         return 0
-    size = HEADER_BYTES + (data[start + 3] << 8 | data[start + 4])
+    # A header has the type, two bytes of version (the first is always 3), and the length.
+    size = HEADER_BYTES + ((data[start + 3] << 8) | data[start + 4])
     if data[start + 1] != 3 or size > RECORD_BYTES_MAX + _OVERHEAD_BYTES_MAX:
         return len(data)
     return start + size if start + size <= len(data) else 0
@@ -98,7 +99,8 @@ class Records:
         """Return the records for all of `data`. Raises: ssl.SSLError."""
         records = []
         try:
-            for at in range(0, len(data), RECORD_BYTES_MAX):  # OpenSSL's buffer never shrinks
+            # Encrypt one record at a time, because OpenSSL's output buffer never shrinks.
+            for at in range(0, len(data), RECORD_BYTES_MAX):
                 size = self._connection.send(data[at : at + RECORD_BYTES_MAX])
                 records.append(drain(self._connection, size))
         except SSL.Error as error:

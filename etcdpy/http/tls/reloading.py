@@ -34,6 +34,7 @@ class ReloadingValue(Generic[_T]):
         """Return the value. If `make` fails, its error is raised, and the next call tries again."""
         stamp = self._stat()
         built = self._built
+        # `built` holds the stamp of the files at the last build, and then the value.
         if built is None or built[0] != stamp or not _is_mtime_reliable(stamp):
             built = self._built = (stamp, self._make())
         return built[1]
@@ -53,7 +54,7 @@ class ReloadingValue(Generic[_T]):
 
 
 def _is_mtime_reliable(stamp: tuple[tuple[int, int, int, int], ...]) -> bool:
-    youngest_ns = max((changed_ns for *_, changed_ns in stamp), default=0)
+    youngest_ns = max((mtime_ns for _, _, _, mtime_ns in stamp), default=0)
     return time.time_ns() - youngest_ns > _MTIME_RESOLUTION_S * NS_PER_S
 
 

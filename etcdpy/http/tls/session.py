@@ -132,7 +132,9 @@ class Session:
     def pending(self) -> int:
         """Return a number above zero if `read` may return something without further input."""
         records = self._records
-        return 1 if records is not None and (self._plain or self._unread or records.is_ended) else 0
+        if records is None:
+            return 0
+        return 1 if self._plain or self._unread or records.is_ended else 0
 
     def write(self, data: bytes | bytearray | memoryview) -> int:
         """Encrypt all of `data`, and return its length."""

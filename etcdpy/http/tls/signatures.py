@@ -31,7 +31,8 @@ _DIGESTS = {f"2.16.840.1.101.3.4.2.{1 + index}": digest for index, digest in enu
 def find_key(certificate: Certificate) -> PublicKey | None:
     """Return the public key of a certificate, or None if its type or size is not supported."""
     try:
-        kind, *parameters = single(certificate.public_key).children()[0].children()
+        algorithm = single(certificate.public_key).children()[0]
+        kind, *parameters = algorithm.children()
         if kind.oid() not in (_RSA_KEY, _EC_KEY, _ED25519):
             return None
         if kind.oid() == _EC_KEY:
@@ -62,7 +63,8 @@ def is_signed_by(certificate: Certificate, issuer: Certificate) -> bool:
             key.verify(signature, signed, padding.PKCS1v15(), _PKCS1[oid])
         elif isinstance(key, rsa.RSAPublicKey) and oid == _PSS:
             # The mask must use the same digest, and the salt must be as long as the digest.
-            hash_algorithm = single(parameters[0].children()[0].of(0xA0)).children()[0]
+            hash_field = parameters[0].children()[0].of(0xA0)  # [0] hashAlgorithm
+            hash_algorithm = single(hash_field).children()[0]
             digest = _DIGESTS[hash_algorithm.oid()]
             scheme = padding.PSS(padding.MGF1(digest), digest.digest_size)
             key.verify(signature, signed, scheme, digest)

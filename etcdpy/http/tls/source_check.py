@@ -43,6 +43,7 @@ async def describe_own_mismatch(cert_file: str, source: str, host: str) -> str:
 
     `source` is the address that the member dials from, or empty if the system chooses it.
     """
+    # Only the leaf is checked, and an unreadable file has none.
     for certificate in read_certificates(cert_file)[:1]:
         names = certificate.names
         with suppress(OSError):  # which includes the timeout
@@ -62,7 +63,7 @@ def _find_sources(ips: Sequence[str]) -> list[str]:
     for ip in ips:
         family = socket.AF_INET6 if ":" in ip else socket.AF_INET
         with suppress(OSError), socket.socket(family, socket.SOCK_DGRAM) as probe:
-            probe.connect((ip, 9))
+            probe.connect((ip, 9))  # the port does not matter; 9 is the discard service
             sources.add(str(probe.getsockname()[0]))
     return sorted(sources)
 
@@ -75,7 +76,8 @@ async def _address_matches_hosts(source: str, hosts: Sequence[str]) -> bool:
     loop = running_loop()
     untried = list(hosts)
     pending = {loop.create_task(_has_name(source, hosts))}
-    deadline_s = loop.time() + DNS_TIMEOUT_S  # `asyncio.timeout` needs a task; a handshake has none
+    # `asyncio.timeout` cannot be used, because it needs a task and a handshake runs without one.
+    deadline_s = loop.time() + DNS_TIMEOUT_S
     try:
         while pending and (left_s := deadline_s - loop.time()) > 0:
             done, pending = await asyncio.wait(

@@ -52,7 +52,8 @@ class TlsTransport(asyncio.Transport):
         self._loop = running_loop()
         self._socket = accepted
         accepted.setblocking(False)  # for `_send_alert`
-        self._waiter: asyncio.Future[None] | None = None  # of `peek` or `shake_hands`
+        # The future on which `peek` or `shake_hands` waits.
+        self._waiter: asyncio.Future[None] | None = None
         self._is_shaking_hands = self._is_established = False
         self._early = b""  # arrived before the handshake, or between its end and `start`
         self._protocol: asyncio.Protocol | None = None  # from `start` until the connection is lost
@@ -125,7 +126,8 @@ class TlsTransport(asyncio.Transport):
             self._early = self._incoming.read() + data[at + _INPUT_BYTES_MAX :]
             self._is_shaking_hands = False
             self._is_established = True
-            self._wake()  # first, so that a failure to send the ticket does not drop a request
+            # Wake before flushing, so that a failure to send the ticket does not drop a request.
+            self._wake()
             self._flush()
             return
 
@@ -156,7 +158,8 @@ class TlsTransport(asyncio.Transport):
             self._continue_handshake(data)
             return
         self._early += data
-        if len(self._early) > _INPUT_BYTES_MAX:  # not always, because it costs system calls
+        # Pause only when much has arrived, because pausing costs system calls.
+        if len(self._early) > _INPUT_BYTES_MAX:
             self._raw.pause_reading()
         self._wake()
 
@@ -333,7 +336,7 @@ class TlsTransport(asyncio.Transport):
         self._fail(TimeoutError())
 
     def _fail(self, error: Exception) -> None:
-        drop_tracebacks(error)  # they refer to this object
+        drop_tracebacks(error)  # its tracebacks refer to this object, which would be a cycle
         self._error = self._error or error
         self.abort()
 

@@ -116,7 +116,9 @@ def parse_certificate(der: bytes) -> Certificate:
 def _parse(der: bytes) -> Certificate:
     signed, algorithm, signature = single(der).children()
     fields = signed.children()
-    version = single(fields.pop(0).content).integer() + 1 if fields[0].tag == 0xA0 else 1
+    version = 1
+    if fields[0].tag == 0xA0:  # the optional version field, which counts from 0
+        version = single(fields.pop(0).content).integer() + 1
     serial, signed_algorithm, issuer, validity, subject, public_key, *rest = fields
     expect(1 <= version <= 3 and signed_algorithm == algorithm)
     expect(signature.of(Tag.BIT_STRING)[:1] == b"\x00")
@@ -143,7 +145,7 @@ def _parse(der: bytes) -> Certificate:
         understood.remove(_Id.ALTERNATIVE_NAMES)
     if any(subtree.kind not in _NAME_KINDS for subtree in permitted + excluded):
         understood.remove(_Id.NAME_CONSTRAINTS)
-    named = [field for field in listed(_AUTHORITY_KEY_ID) if field.tag == 0xA1]
+    issuer_fields = [field for field in listed(_AUTHORITY_KEY_ID) if field.tag == 0xA1]
     return Certificate(
         der=der,
         signed=signed.raw,
@@ -163,7 +165,7 @@ def _parse(der: bytes) -> Certificate:
         permitted=permitted,
         excluded=excluded,
         policies=_policies(values),
-        issuer_of_issuer=named[0].children(0xA1)[0].content if named else b"",
+        issuer_of_issuer=issuer_fields[0].children(0xA1)[0].content if issuer_fields else b"",
         has_unhandled_extension=not critical <= understood,
     )
 
@@ -173,7 +175,9 @@ def _extensions(fields: list[Element]) -> tuple[dict[str, bytes], set[str]]:
     values: dict[str, bytes] = {}
     critical = set()
     for field in fields:
-        for extension in single(field.content).children() if field.tag == 0xA3 else ():
+        if field.tag != 0xA3:  # only field [3] holds the extensions
+            continue
+        for extension in single(field.content).children():
             identifier, *flag, value = extension.children()
             oid = identifier.oid()
             expect(oid not in values and len(flag) <= 1)
@@ -203,6 +207,7 @@ def _seconds(time: Element) -> float:
     expect(time.tag in (Tag.UTC_TIME, Tag.GENERALIZED_TIME))
     text = time.content.decode("ascii")
     if time.tag == Tag.UTC_TIME:
+        # A two-digit year stands for 1950 to 2049.
         text = ("19" if text >= "50" else "20") + text
     moment = datetime.fromisoformat(f"{text[:8]}T{text[8:]}")
     expect(moment.tzinfo is not None)
@@ -214,7 +219,11 @@ def _may_sign(key_usage: bytes | None) -> bool:
     if key_usage is None:
         return True
     unused_count, *bits = single(key_usage).of(Tag.BIT_STRING)
-    expect(unused_count < 8 and (bits[-1] % (1 << unused_count) if bits else unused_count) == 0)
+    expect(unused_count < 8)
+    if bits:
+        expect(bits[-1] % (1 << unused_count) == 0)  # the unused bits must be zero
+    else:
+        expect(unused_count == 0)
     return not any(bits) or bool(bits[0] & 0x04)
 
 
@@ -252,9 +261,9 @@ def _policies(values: Mapping[str, bytes]) -> Policies:
     oid_pairs = (mapping.children() for mapping in mappings)
     inhibit_any = values.get(_Id.INHIBIT_ANY_POLICY)
     return Policies(
-        frozenset(policy.children()[0].oid() for policy in asserted),
-        tuple((old.oid(), new.oid()) for old, new in oid_pairs),
-        _count(counts.get(0x80)),
-        _count(counts.get(0x81)),
-        _count(None if inhibit_any is None else single(inhibit_any)),
+        asserted=frozenset(policy.children()[0].oid() for policy in asserted),
+        mappings=tuple((old.oid(), new.oid()) for old, new in oid_pairs),
+        require_explicit=_count(counts.get(0x80)),
+        inhibit_mapping=_count(counts.get(0x81)),
+        inhibit_any=_count(None if inhibit_any is None else single(inhibit_any)),
     )
