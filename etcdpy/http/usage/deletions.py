@@ -18,7 +18,7 @@ LISTED_KEYS_MIN: Final = 10
 DELETIONS_MAX: Final = 1000
 #: A longer key is truncated, which widens the range.
 KEY_BYTES_MAX: Final = 256
-#: Of more runs in progress, the one that has paused longest is ended.
+#: With more runs in progress than this, the one that has paused longest is ended.
 RUNS_MAX: Final = 256
 KEPT_MS: Final = 24 * 3600 * 1000
 
@@ -85,7 +85,8 @@ class DeletionLog:
     def __init__(self, now_ms: Callable[[], int] = _now_ms) -> None:
         self.now_ms = now_ms
         self._deletions: list[Deletion] = []  # ends with the newest, in order
-        #: By deleter, API and family. It ends with the run that was continued last.
+        #: The runs in progress, by deleter, API and key family. The last was continued most
+        #: recently.
         self._runs: dict[tuple[Deleter, str, bytes], _Run] = {}
 
     def add(
@@ -104,6 +105,7 @@ class DeletionLog:
         self, deleter: Deleter, api: str, key: bytes, revision: int, log_index: int = 0
     ) -> None:
         """Count the deletion of one key towards a run, which is recorded if it becomes large."""
+        # The extra byte lets `_deletion_of` see that the key was truncated.
         key = key[: KEY_BYTES_MAX + 1]
         now_ms = self.now_ms()
         name = (deleter, api, family_of(key))
@@ -156,7 +158,8 @@ class DeletionLog:
 def _deletion_of_run(deleter: Deleter, api: str, run: _Run) -> Deletion:
     facts = (run.first_ms, run.keys_count, run.revision)
     key_range = (run.low, run.high + b"\0")
-    if api == V2:  # who may see it is decided by a directory, so it must name nothing else
+    if api == V2:
+        # In v2, a directory's permissions decide who may see the deletion, so name only that.
         directory = commonpath((dirname(run.low), dirname(run.high))).rstrip(b"/") + b"/"
         key_range = (directory, prefix_end(directory))
     return _deletion_of(deleter, api, "OneByOne", key_range, facts)._replace(

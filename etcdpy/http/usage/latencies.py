@@ -30,6 +30,8 @@ def quantile_ms(histogram: dict[int, int], fraction: float) -> float:
     for bucket, count in sorted(histogram.items()):
         if count > 0 and left <= count:
             high_ns = _BOUNDS_NS[max(0, min(bucket, _LAST))]
-            return float(high_ns * 2 ** ((left / count - 1) / 4) / 1e6)
+            # Interpolate within the bucket, which spans a quarter of a doubling below `high_ns`.
+            share = left / count
+            return float(high_ns * 2 ** ((share - 1) / 4) / 1e6)
         left -= count
     return 0.0

@@ -31,7 +31,8 @@ class Bucket:
 
     def __init__(self, rate: int, burst: int) -> None:
         self.interval_s = 1 / rate
-        # Half an interval's margin would admit too much, and none would lose a request to rounding.
+        # A full bucket admits one request, and `burst - 1` more within the slack. A margin of a
+        # thousandth of an interval keeps rounding from losing the last of them.
         self.slack_s = ((burst or rate) - 0.999) * self.interval_s
         self.full_s = 0.0  # when all tokens are back
         self.rejected_s = 0.0  # when the latest rejection is sent
@@ -39,7 +40,7 @@ class Bucket:
 
 def _urgency_of(entry: tuple[Client, Bucket]) -> float:
     """Return a sort key that is highest for the buckets that are empty or were so most recently."""
-    bucket = entry[1]
+    _, bucket = entry
     if not bucket.rejected_s:
         return bucket.full_s
     return max(bucket.full_s, bucket.rejected_s) + bucket.slack_s + 2 * bucket.interval_s
@@ -121,7 +122,7 @@ class RateLimiter:
         reject()
 
     def retry_later(self, client: Client, retry: Callable[[], None]) -> None:
-        """Call `retry` when a request that was not admitted, and cannot be rejected, may be."""
+        """Call `retry` at the turn of a request that was not admitted and cannot be rejected."""
         self.postponed_count += 1
         self._loop.call_later(self._next_delay_s(client, DELAY_S_MAX), retry)
 

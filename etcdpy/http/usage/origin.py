@@ -110,7 +110,9 @@ class Origin:
 
     def as_internal(self) -> "Origin":
         """Return the origin for the calls that the member makes on this client's behalf."""
-        return Origin(self.address, self.certificate_name, self.v2_users, self.v3_users, True)
+        return Origin(
+            self.address, self.certificate_name, self.v2_users, self.v3_users, is_internal=True
+        )
 
     def v2_client(self, authorization: bytes) -> Client:
         """Return the client of a v2 request with this Authorization header, which may be empty."""
@@ -130,4 +132,4 @@ class Origin:
 
 
 #: The origin of every connection to a server without accounting.
-NO_ORIGIN: Final = Origin("", "", UserAccounts(V2), UserAccounts(V3), True)
+NO_ORIGIN: Final = Origin("", "", UserAccounts(V2), UserAccounts(V3), is_internal=True)

@@ -63,7 +63,8 @@ class Past:
 
     def add(self, interval: Interval, wall_ms: int) -> None:
         """Add a complete interval that has ended at the Unix time `wall_ms`."""
-        self.began_ms = self.began_ms or max(1, wall_ms - round(interval.duration_s * 1000))
+        if not self.began_ms:  # 0 means that no interval has been added
+            self.began_ms = max(1, wall_ms - round(interval.duration_s * 1000))
         ended = None
         for resolution in self._resolutions:
             if ended is not None:
@@ -82,13 +83,13 @@ class Past:
 
     def select(self, since_ms: int, until_ms: int, step_s: int) -> list[Step]:
         """Return the steps that overlap a period. `step_s` is a result of `choose_step_s`."""
-        count = [length_s for length_s, _ in RESOLUTIONS_S].index(step_s) + 1
-        chosen = self._resolutions[count - 1]
+        level = [length_s for length_s, _ in RESOLUTIONS_S].index(step_s)
+        chosen = self._resolutions[level]
         first_ms = since_ms - since_ms % chosen.step_ms
         steps = [step for step in chosen.steps if first_ms <= step.time_ms < until_ms]
         current = [
             resolution.current
-            for resolution in self._resolutions[:count]
+            for resolution in self._resolutions[: level + 1]
             if resolution.current.duration_s
         ]
         if current and first_ms <= chosen.began_ms < until_ms:
@@ -129,7 +130,8 @@ class StepSum:
             _add_counts(self._clients, client, counts)
             if prefix is not None:
                 by_prefix = self._pairs.setdefault(client, {})
-                by_prefix[prefix] = by_prefix.get(prefix, 0) + counts[0]
+                requests = counts[0]
+                by_prefix[prefix] = by_prefix.get(prefix, 0) + requests
         for prefix, counts in prefixes:
             _add_counts(self._prefixes, prefix, counts)
 
@@ -138,15 +140,20 @@ class StepSum:
         clients = []
         for key, counts in _list_busiest(self._clients):
             by_prefix = self._pairs.get(key)
-            prefix = Prefix(*max(by_prefix, key=by_prefix.__getitem__)) if by_prefix else None
+            prefix = None
+            if by_prefix:
+                busiest = max(by_prefix, key=by_prefix.__getitem__)
+                prefix = Prefix(*busiest)
             clients.append(ClientUsage(Client(*key), counts, prefix))
         return Snapshot(
-            float(sum(point.duration_s for point in self._history)),
-            add_totals(point.totals for point in self._history),
-            0,
-            clients,
-            [PrefixUsage(Prefix(*key), counts) for key, counts in _list_busiest(self._prefixes)],
-            self._history,
+            window_s=float(sum(point.duration_s for point in self._history)),
+            totals=add_totals(point.totals for point in self._history),
+            watchers=0,
+            clients=clients,
+            prefixes=[
+                PrefixUsage(Prefix(*key), counts) for key, counts in _list_busiest(self._prefixes)
+            ],
+            history=self._history,
         )
 
 

@@ -60,7 +60,7 @@ def load_of(row: Row) -> int:
 
     Time is left out, because it is mostly spent waiting for the requests of other clients.
     """
-    return (row.requests + row.watchers << 12) + row.bytes_in + row.bytes_out
+    return ((row.requests + row.watchers) << 12) + row.bytes_in + row.bytes_out
 
 
 def _rank_of(row: Row) -> int:

@@ -82,7 +82,7 @@ class Usage:
         self.v2_users = UserAccounts(V2)
         self.v3_users = UserAccounts(V3)
         self._origins: dict[tuple[str, str], Origin] = {}
-        self._accounts: list[Account] = []  # those whose `due` is not 0
+        self._accounts: list[Account] = []  # the accounts whose `due` is not 0
         self.current = Interval()
         self._began_s = clock()
         self._window: deque[Interval] = deque(maxlen=WINDOW_TICKS)
@@ -90,7 +90,8 @@ class Usage:
         self._snapshot: Snapshot | None = None
         self._exact_left = _EXACT_PER_TICK
         self._sampled = 0  # the requests that this interval's samples stand for
-        self._requests_before = 0  # in the previous interval
+        # The number of requests that were admitted in the previous interval.
+        self._requests_before = 0
         self._deferred_bytes = 0
         self._sent_to_watchers: dict[WatchUsage, int] = {}  # sampled bytes, not yet in the tables
         self._event_bytes = 0
@@ -110,7 +111,7 @@ class Usage:
         if origin is None:
             if len(self._origins) >= _ORIGINS_MAX:
                 self._origins.clear()
-            address = canonical_ip(host) if ":" in host else host or UNIX_ADDRESS
+            address = canonical_ip(host) if ":" in host else (host or UNIX_ADDRESS)
             origin = self._origins[host, name] = Origin(address, name, self.v2_users, self.v3_users)
         return origin
 
