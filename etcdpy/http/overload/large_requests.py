@@ -67,7 +67,7 @@ class Account:
     """What the requests of one HTTP/2 connection share."""
 
     def __init__(self) -> None:
-        self.read_count = 0  # it changes while the client sends
+        self.read_count = 0  # grows while the client sends, which shows its progress
         self.claim_count = 0
         self.peak_count = 0  # the highest `claim_count`
 
@@ -132,7 +132,8 @@ class Claim:
 
     def _claim(self, pool: Pool, size: int) -> memory_pool.Claim:
         # The small requests of a throttled connection do not wait for its large ones.
-        connection = self._account or id(self), size > SMALL_BYTES_MAX  # no reference cycle
+        # A request with its own socket is identified by `id`, which avoids a reference cycle.
+        connection = (self._account or id(self), size > SMALL_BYTES_MAX)
         return pool.claim(self, self._client, connection, size)
 
     def _count_early(self) -> None:
@@ -144,7 +145,8 @@ class Claim:
         if receiving and serving and (is_served or not receiving.is_granted):
             receiving.release()
         if self._request is not None and not is_served:
-            allowed_bytes = WINDOW_DEFAULT if self._account else UNKNOWN_BYTES // 2  # a few reads
+            # A request with its own socket may have arrived in a few reads before it paused.
+            allowed_bytes = WINDOW_DEFAULT if self._account else UNKNOWN_BYTES // 2
             if receiving is not None and receiving.is_granted:
                 allowed_bytes = receiving.size
             early_bytes = max(0, self.arrived_bytes - allowed_bytes)
@@ -160,7 +162,7 @@ class Claim:
             self._request.on_granted()
 
     def find_stall(self) -> Hashable:
-        """Return None unless the request waits for its client; then a measure of the progress."""
+        """Return a value that changes as the client sends, or None unless the request awaits it."""
         if self._request is None or not self._request.is_incomplete:
             return None
         return self.arrived_bytes if self._account is None else self._account.read_count

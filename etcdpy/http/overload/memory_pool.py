@@ -35,10 +35,12 @@ class Claim:
         self.pool = pool
         self.holder: Holder | None = holder  # None once it is released
         self.client = client
-        self.wave = (client, pool.check_count)  # its client's claims between two checks
+        # A wave is all the claims that one client makes between two checks.
+        self.wave = (client, pool.check_count)
         self.account = account
         self.size = size
-        self.part: _Part | None = None  # that it was granted from
+        # The part of the pool from which the claim was granted, or None while it waits.
+        self.part: _Part | None = None
         self.stall = Stall()
 
     @property
@@ -90,7 +92,7 @@ class Pool:
     def __init__(
         self, loop: Loop, bytes_max: int, resets: Resets, connection_bytes_max: int = 1 << 62
     ) -> None:
-        """`connection_bytes_max` can lower the half."""
+        """`connection_bytes_max` can limit a connection to less than half of the pool."""
         self.bytes_max = bytes_max
         self.used_bytes = 0
         self.waiting_count = self.check_count = 0
@@ -101,12 +103,16 @@ class Pool:
         self._shared = _Part(bytes_max - bytes_max // 4)
         self._reserve = _Part(bytes_max // 4)
         self._granted: dict[Claim, None] = {}
-        self._counts: dict[Hashable, int] = {}  # of granted claims, by client and by wave
+        # The number of granted claims, by client and by wave.
+        self._counts: dict[Hashable, int] = {}
         self._accounts: dict[Hashable, _Account] = {}  # by connection
-        self._changed: dict[_Account, None] = {}  # their first waiting claim may fit now
+        # The accounts whose first waiting claim may fit now.
+        self._changed: dict[_Account, None] = {}
         self._turns: FairQueue[_Account] = FairQueue()
-        self._next: _Account | None = None  # its turn has come, but its claim does not fit yet
-        self._offers_reserve = False  # to all that wait
+        # The account whose turn has come, but whose claim does not fit yet.
+        self._next: _Account | None = None
+        # Whether the next `_serve` offers the reserve to all waiting accounts.
+        self._offers_reserve = False
         self._is_serve_due = self._is_check_due = False
 
     def try_claim(
@@ -156,7 +162,8 @@ class Pool:
             account.granted_count -= 1
             del self._granted[claim]
             for key in (claim.client, claim.wave):
-                if count := self._counts.pop(key) - 1:
+                count = self._counts.pop(key) - 1
+                if count:
                     self._counts[key] = count
         if not (account.granted_count or account.waiting):
             del self._accounts[account.connection]
@@ -180,8 +187,12 @@ class Pool:
         return min(claim.size, self._half_bytes) <= self._shared.free_bytes
 
     def _fits_reserve(self, claim: Claim) -> bool:
-        divisor = RESERVE_DIVISOR // (1 if claim.wave in self._counts else 2)
-        divisor = divisor if claim.client in self._counts else 1
+        if claim.client not in self._counts:
+            divisor = 1
+        elif claim.wave in self._counts:
+            divisor = RESERVE_DIVISOR
+        else:
+            divisor = RESERVE_DIVISOR // 2
         return not claim.account.granted_count and claim.size <= self._reserve.free_bytes // divisor
 
     def _count(self, claim: Claim, size: int) -> None:

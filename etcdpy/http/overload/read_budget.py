@@ -58,7 +58,8 @@ class ReadBudget:
         self.waiting: FairQueue[Callable[[], None]] = FairQueue()
         self.held_bytes = 0  # in all backlogs
         self._end_s = -inf
-        self.until_s = -inf  # `_end_s`, unless others wait
+        # This equals `_end_s`, but is -inf while connections wait, so that none overtakes them.
+        self.until_s = -inf
         self._is_due = False  # `_run` is scheduled or running
 
     def renew(self) -> bool:

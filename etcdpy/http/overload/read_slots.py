@@ -29,7 +29,7 @@ class Reader(Protocol):
         """Continue, because what it has waited for is granted."""
 
     def find_stall(self) -> Hashable:
-        """Return None unless it waits for its client; then a value that changes as that reads."""
+        """Return a value that changes as the client reads, or None unless the read awaits it."""
 
 
 class ReadSlots:
@@ -37,7 +37,8 @@ class ReadSlots:
 
     def __init__(self, loop: Loop) -> None:
         self._loop = loop
-        self._clients: dict[Reader, Hashable] = {}  # of all large reads, the oldest first
+        # The client of each large read, the oldest read first.
+        self._clients: dict[Reader, Hashable] = {}
         self.waiting: dict[Reader, float] = {}  # with the time of the request
         self._working: set[Reader] = set()
         self._long: set[Reader] = set()  # these keep their slots while they wait for their clients
@@ -93,9 +94,11 @@ class ReadSlots:
             del self.waiting[reader]
             self._working.add(reader)
             granted.append(reader)
-        for reader in granted:  # only now, because it may request its next slot at once
+        # Notify them only now, because a reader may request its next slot at once.
+        for reader in granted:
             reader.on_granted()
-        if self._working - self._long:  # one may stall at any time, and the loop is busy anyway
+        # Check again, because a working read may stall at any time. The loop is busy anyway.
+        if self._working - self._long:
             self._serve_soon()
 
     def _find_next(self) -> Reader | None:

@@ -18,7 +18,7 @@ from etcdpy.http.overload.stalls import Resets
 
 #: The largest claim that belongs in the pool for small responses.
 SMALL_BYTES_MAX: Final = 256 * 1024
-#: The same for the pool for responses that are loaded as a whole.
+#: The largest claim in the `medium` pool, whose responses are loaded as a whole.
 MEDIUM_BYTES_MAX: Final = 4 * 1024 * 1024
 
 

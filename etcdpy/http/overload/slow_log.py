@@ -36,12 +36,18 @@ class SlowLog:
     def log(self, request: str, took_ns: int, details: Mapping[str, bytes | int]) -> None:
         """Log a slow request. `details` must not contain values, passwords or tokens."""
         skipped, self._skipped_count = self._skipped_count, 0
-        shown = {name: _quote(v) if isinstance(v, bytes) else v for name, v in details.items()}
+        shown = {
+            name: _quote(detail) if isinstance(detail, bytes) else detail
+            for name, detail in details.items()
+        }
         suffix = f", as did {skipped} earlier requests that were not logged" if skipped else ""
         if shown:
             suffix += "; " + " ".join(f"{name}:{value}" for name, value in shown.items())
         took = format_duration(took_ns)
-        unquoted = {name: v[1:-1] if isinstance(v, str) else v for name, v in shown.items()}
+        unquoted = {
+            name: detail[1:-1] if isinstance(detail, str) else detail
+            for name, detail in shown.items()
+        }
         log.warning(
             'request "%s" took too long (%s) to execute%s',
             request,
