@@ -125,7 +125,8 @@ class Acceptor:
         self._make_cleartext = partial(make_protocol, CLEARTEXT)
         self._connections_max = connections_max
         self._tls = tls
-        self.prefers_http1 = False  # in TLS handshakes
+        # Whether a TLS client that offers both protocols gets HTTP/1.
+        self.prefers_http1 = False
         self.handshakes = HandshakeQueue()
         self._rejections = LogThinner(logging.getLogger("etcdpy.embed"))
         self._open_count = 0  # accepted and not yet closed
@@ -201,7 +202,8 @@ class Acceptor:
                 self._timer = self._loop.call_later(ACCEPT_RETRY_DELAY_S, self._retry_accept)
                 return
             if tcp_options.is_closed_by_peer(accepted, tcp_options.HALF_CLOSE_WAIT_S):
-                # The client has given up. Its write could undo those that it has made since.
+                # The client has given up. Serving its request now could overwrite the writes that
+                # it has made since.
                 accepted.close()
                 if listener.is_tls:  # like any other probe
                     remote = format_remote_address(address)
@@ -288,7 +290,8 @@ class Acceptor:
                 secured.abort()
                 return False
             is_http2 = secured.session.selected_alpn_protocol() == HTTP2
-            protocol = self._make_protocol(ConnectionInfo(True, is_http2, names))
+            info = ConnectionInfo(is_tls=True, is_http2=is_http2, certificate_names=names)
+            protocol = self._make_protocol(info)
         except verification.CertificateRejectedError:
             secured.reject()
             raise

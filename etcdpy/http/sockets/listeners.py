@@ -50,6 +50,7 @@ def open_listeners(
             address = url.host if network == "unix" else shared_address(url.host)
             # One socket serves both wildcards of a scheme, even if other URLs may not share.
             group = url.scheme if address.startswith("0.0.0.0:") else len(wanted)
+            # URLs with the same key share a socket. `len(wanted)` is a group that no other URL has.
             key = f"{network} {0 if is_shared else group} {address}"
             wanted.setdefault(key, set()).add(url.scheme in TLS_SCHEMES)
         for key, kinds in wanted.items():
@@ -178,5 +179,6 @@ def _resolve_localhost() -> tuple[socket.AddressFamily, str]:
         addresses = socket.getaddrinfo("localhost", None, type=socket.SOCK_STREAM)
     except OSError:
         return socket.AF_INET, "127.0.0.1"
+    # False sorts first, so this is the first IPv4 address, or else the first address.
     family, *_, address = min(addresses, key=lambda info: info[0] != socket.AF_INET)
     return family, str(address[0])

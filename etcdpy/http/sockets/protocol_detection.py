@@ -48,7 +48,8 @@ class ProtocolDetector(asyncio.Protocol):
         self._loop = loop
         self._data = b""
         self._held: bytearray | None = None  # the input since `hold`
-        self._frame_at = len(PREFACE)  # the offset of its first frame that is not checked
+        # The offset in `_held` of the first frame that has not been checked.
+        self._frame_at = len(PREFACE)
         self._timer: asyncio.TimerHandle | None = None
         self.info = info
         self.transport: asyncio.Transport | None = None
@@ -87,10 +88,11 @@ class ProtocolDetector(asyncio.Protocol):
             self._hand_over(bytes(self._held), is_http2=True)
 
     def _keep(self, held: bytearray, data: bytes) -> None:
-        """Close the connection if a call is cancelled, because that call would still run first."""
+        """Hold more input. Close if it cancels a call, which would run before its reset is read."""
         held += data
         is_cancelled = False
         while not is_cancelled and (at := self._frame_at) + HEADER_SIZE <= len(held):
+            # A frame header starts with three bytes of length, followed by the type.
             is_cancelled = held[at + 3] == RST_STREAM
             self._frame_at += HEADER_SIZE + int.from_bytes(held[at : at + 3], "big")
         if is_cancelled or len(held) > HELD_BYTES_MAX:
