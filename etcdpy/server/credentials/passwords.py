@@ -119,7 +119,8 @@ class Passwords:
         user = self._digest(name)
         key = user, hashed, self._digest(secret)
         job = self._jobs.get(key) or _Job(partial(_matches, secret, hashed or _DUMMY_HASH), key)
-        return bool(await self._queue(job, user, requester) and hashed)
+        is_match = await self._queue(job, user, requester)
+        return bool(is_match and hashed)  # a match with the dummy hash does not count
 
     def _queue(self, job: _Job, user: bytes, requester: Requester | None) -> asyncio.Future[Any]:
         client = _MEMBER if requester is None else requester.client
@@ -136,7 +137,7 @@ class Passwords:
         return result
 
     def _reject(self, job: _Job, client: Hashable) -> None:
-        if job.is_started:  # in the turn of another client
+        if job.is_started:  # it was started in the turn of another client
             return
         for result, _ in job.waiters.pop(client):
             if not result.done():

@@ -38,6 +38,7 @@ def read_root_password(path: str) -> str:
         problem = "has more than one line"
     elif len(password) > PASSWORD_BYTES_MAX:
         problem = "is too long"
+    # Invalid UTF-8 does not survive decoding and encoding.
     elif b"\0" in password or password.decode(errors="replace").encode() != password:
         problem = "is not UTF-8 text"
     else:

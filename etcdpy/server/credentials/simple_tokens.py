@@ -44,7 +44,7 @@ def digest_of(letters: bytes) -> bytes:
 
 def index_of(token: bytes) -> int:
     """Return the log index in a token, or 0 if it has none."""
-    digits = token.partition(b".")[2]
+    _, _, digits = token.partition(b".")
     return int(digits) if digits.isdigit() and len(digits) <= _DIGITS_MAX else 0
 
 
@@ -84,7 +84,7 @@ class SimpleTokens:
         if not self._kv_machine.store.users.is_login_valid(login.user, login.index):
             return None
         self._known[digest] = _TokenEntry(login, self._now_s() + self._ttl_s)
-        return TokenIdentity(login.user, 0)
+        return TokenIdentity(login.user, auth_revision=0)
 
     def peek(self, token: bytes) -> bytes:
         """Return the user of a valid token, else b"", without extending the token's life."""
@@ -107,10 +107,10 @@ class SimpleTokens:
 
     def _remove_expired(self) -> None:
         now_s = self._now_s()
-        old = []
+        expired = []
         for digest, known in self._known.items():
             if known.end_s > now_s:
                 break
-            old.append(digest)
-        for digest in old:
+            expired.append(digest)
+        for digest in expired:
             del self._known[digest]
