@@ -59,17 +59,20 @@ async def _resolve_entries(
 
     Raises: NameLookupError if there is no such record, or if our own hosts do not resolve.
     """
-    own_urls = {await _address_of(*split_host_port(parse_url(url).host)): url for url in peer_urls}
+    own_urls: dict[str, str] = {}  # by resolved address
+    for peer_url in peer_urls:
+        host, port = split_host_port(parse_url(peer_url).host)
+        own_urls[await _address_of(host, port)] = peer_url
     numbers = count()
     entries: list[str] = []
-    absent: dict[str, str] = {}  # by service: the error of the SRV lookup
-    wrong: dict[str, str] = {}  # by service: the error of its last invalid record
+    lookup_errors: dict[str, str] = {}  # by service
+    record_errors: dict[str, str] = {}  # by service, for its last invalid record
     for scheme in ("https", "http"):
         service = srv.service_of(_SERVICE, service_name, is_tls=scheme == "https")
         try:
             records = await srv.lookup_srv(service, domain)
         except NameLookupError as error:
-            absent[service] = str(error)
+            lookup_errors[service] = str(error)
             continue
         for record in records:
             url = f"{scheme}://{join_host_port(record.host, record.port)}"
@@ -82,9 +85,10 @@ async def _resolve_entries(
                     )
                 entries.append(f"{name if own else next(numbers)}={url}")
             except NameLookupError as error:
-                wrong[service] = str(error)
+                record_errors[service] = str(error)
     # Prefer an invalid record's error: a domain may rightly have no records for one scheme.
-    if not entries and (faults := wrong or absent):
+    faults = record_errors or lookup_errors
+    if not entries and faults:
         service, reason = next(iter(faults.items()))
         raise NameLookupError(f"error querying DNS SRV records for _{service} {reason}")
     return entries

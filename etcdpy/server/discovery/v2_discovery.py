@@ -53,7 +53,8 @@ async def join_cluster(url: str, proxy: str, member_id: int, own: str) -> str:
     async with _open_session(url, proxy, member_id) as session:
         await session.check_not_full()
         await session.register(own)
-        return _initial_cluster(await session.wait_for_all(await session.check_not_full()))
+        registrations = await session.check_not_full()
+        return _initial_cluster(await session.wait_for_all(registrations))
 
 
 async def wait_for_cluster(url: str, proxy: str) -> str:
@@ -61,7 +62,7 @@ async def wait_for_cluster(url: str, proxy: str) -> str:
 
     Raises: DiscoveryError.
     """
-    async with _open_session(url, proxy, 0) as session:
+    async with _open_session(url, proxy, member_id=0) as session:
         registrations = await session.read_registrations()
         if not registrations.is_full:
             registrations = await session.wait_for_all(registrations)
@@ -127,7 +128,7 @@ class _Session:
         registered = [node for node in directory.children if node.name != _CONFIG]
         registered.sort(key=lambda node: node.created_index)
         first = registered[:size]
-        is_full = len(first) == size and all(n.name != self._own_key for n in first)
+        is_full = len(first) == size and all(node.name != self._own_key for node in first)
         return _Registrations(first, size, directory.index, is_full=is_full)
 
     async def register(self, own: str) -> None:

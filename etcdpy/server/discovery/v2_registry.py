@@ -137,7 +137,7 @@ class Registry:
             if response.status >= 500:
                 phrase = _PHRASES.get(response.status, "")
                 raise UnavailableError(f"{member} returns server error [{phrase}]")
-            if response.status // 100 != 3:
+            if response.status // 100 != 3:  # not a redirect
                 return _read(response, body)
             target = _redirected(response.headers.get("Location", ""))
         raise UnavailableError("client: too many redirects")
@@ -165,7 +165,8 @@ class Registry:
 async def open_registry(base: "yarl.URL", proxy: "yarl.URL | None") -> AsyncIterator[Registry]:
     """Yield a client for the server at `base`."""
     async with open_session(CONNECT_TIMEOUT_S, has_watches=True) as session:
-        yield Registry(session, base, proxy, base.scheme != "https" or ClientTls().context())
+        tls: ssl.SSLContext | bool = ClientTls().context() if base.scheme == "https" else True
+        yield Registry(session, base, proxy, tls)
 
 
 def _read(response: "aiohttp.ClientResponse", body: bytes) -> Node | None:
@@ -228,7 +229,7 @@ async def _describe_error(error: Exception, target: "yarl.URL") -> str:
     prefix = "proxyconnect tcp: " if is_of_proxy else ""
     if isinstance(error, aiohttp.ServerTimeoutError):
         return f"{prefix}dial tcp {target.host}:{target.port}: i/o timeout"
-    # the errno of a TLS error comes from OpenSSL, not from the system
+    # Check for a TLS error first, because its errno comes from OpenSSL and not from the system.
     if isinstance(error, aiohttp.ClientSSLError):
         return describe_handshake_error(error.os_error)
     if isinstance(error, aiohttp.ClientConnectorError):

@@ -148,7 +148,7 @@ def _parse(step: str, message: bytes, kind: type[M]) -> M:
 
 def _end_of(prefix: bytes) -> bytes:
     assert prefix.endswith(b"/")
-    return prefix[:-1] + b"0"
+    return prefix[:-1] + b"0"  # "0" is the byte after "/"
 
 
 def _positive_s(duration: str) -> float | None:
