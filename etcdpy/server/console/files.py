@@ -56,7 +56,8 @@ class StaticFiles:
         self._files: dict[bytes, _File] = {}
         for path in sorted(directory.rglob("*")):
             name = path.relative_to(directory).as_posix()
-            if path.suffix in _TYPES and "/." not in f"/{name}" and path.is_file():
+            is_hidden = "/." in f"/{name}"  # the file or one of its directories starts with a dot
+            if path.suffix in _TYPES and not is_hidden and path.is_file():
                 self._files[name.encode()] = _load(path)
 
     def respond(self, name: bytes, headers: Mapping[str, str]) -> Response:
@@ -69,14 +70,16 @@ class StaticFiles:
         tags = {
             tag.strip().removeprefix("W/") for tag in headers.get("If-None-Match", "").split(",")
         }
-        return variant.not_modified if variant.etag in tags or "*" in tags else variant.full
+        is_cached = variant.etag in tags or "*" in tags
+        return variant.not_modified if is_cached else variant.full
 
 
 def _load(path: Path) -> _File:
     data = path.read_bytes()
     content_type = b"Content-Type: %b\r\n" % _TYPES[path.suffix]
     plain = _make_variant(data, content_type)
-    packed = gzip.compress(data, 6, mtime=0)  # without a time, all members have the same ETag
+    # Without a time in the gzip header, all members compute the same ETag.
+    packed = gzip.compress(data, compresslevel=6, mtime=0)
     if len(packed) >= len(data):
         return _File(plain, plain)
     return _File(plain, _make_variant(packed, content_type + b"Content-Encoding: gzip\r\n"))

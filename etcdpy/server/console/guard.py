@@ -86,7 +86,7 @@ class Guard:
         return self._check_host(request)
 
     def _check_host(self, request: RequestInfo) -> Response | None:
-        """Reject a name that someone else could point at us. Over TLS, the certificate does."""
+        """Reject a name that someone else could point at us. Over TLS, the browser checks it."""
         name = _name_of(request.host)
         is_loopback = name == "localhost" or name.endswith(".localhost")
         if request.is_tls or is_loopback or name in self._hosts or is_ip(name):
@@ -97,7 +97,8 @@ class Guard:
 def serialize_origin(url: str) -> str:
     """Return an origin as browsers send it: in lower case, and without a default port."""
     origin = url.lower()
-    return origin.removesuffix(_DEFAULT_PORTS.get(origin.partition(":")[0], ""))
+    scheme, _, _ = origin.partition(":")
+    return origin.removesuffix(_DEFAULT_PORTS.get(scheme, ""))
 
 
 def _is_same_origin(request: RequestInfo) -> bool:

@@ -43,5 +43,5 @@ async def serve_report(reporter: Reporter, exchange: Exchange) -> None:
 def _failure(status: int, code: int, text: str) -> Response:
     """Return an error with the same fields as the JSON gateway's."""
     body = json.dumps({"error": text, "code": code, "message": text})
-    headers = wire.JSON_TYPE + wire.RETRY_AFTER if status == 429 else wire.JSON_TYPE
+    headers = (wire.JSON_TYPE + wire.RETRY_AFTER) if status == 429 else wire.JSON_TYPE
     return Response(status, headers, body.encode())

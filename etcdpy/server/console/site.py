@@ -68,7 +68,7 @@ class Site:
         elif (cleaned := target.clean(path)) != path:
             exchange.respond(_redirect_in_api(exchange.head.target, cleaned, query))
         else:
-            exchange.path = path[len(API_PATH) - 1 :]
+            exchange.path = path[len(API_PATH) - 1 :]  # with the leading slash
             exchange.query = query
             self._serve_api(exchange)
 
@@ -90,10 +90,12 @@ def _redirect_in_api(raw_target: bytes, cleaned: bytes, query: bytes) -> Respons
     """Redirect to the clean form of a path, as the APIs do, unless that is outside `/ui/api/`."""
     if not (raw_target.startswith(API_PATH) and cleaned.startswith(API_PATH)):
         return wire.NOT_FOUND
-    segments = raw_target.partition(b"?")[0][len(API_PATH) :].split(b"/")
+    raw_path, _, _ = raw_target.partition(b"?")
+    segments = raw_path[len(API_PATH) :].split(b"/")
     if b"." in segments or b".." in segments:  # a browser resolves these before it sends a request
         return wire.NOT_FOUND
-    return _redirect(b"./" + b"../" * (len(segments) - 1) + cleaned[len(API_PATH) :], query)
+    back_to_api = b"./" + b"../" * (len(segments) - 1)
+    return _redirect(back_to_api + cleaned[len(API_PATH) :], query)
 
 
 def _redirect(relative_path: bytes, query: bytes) -> Response:

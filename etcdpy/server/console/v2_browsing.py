@@ -65,16 +65,16 @@ def _parse(raw_query: bytes) -> _Query:
     values: dict[bytes, bytes] = {}
     if (error := form.parse(raw_query, values)) is not None:
         raise error
-    path, start = (
-        binascii.a2b_base64(values.get(name, b""), strict_mode=True) for name in (b"path", b"start")
-    )
+    path = binascii.a2b_base64(values.get(b"path", b""), strict_mode=True)
+    start = binascii.a2b_base64(values.get(b"start", b""), strict_mode=True)
     # A permission is matched against the path as text, so the path must not lead anywhere else.
     if path not in (b"", b"/") and not is_clean(path.removesuffix(b"/")):
         raise ValueError(path)
     numbers = [values.get(name, b"0") for name in (b"offset", b"limit", b"known")]
     if not all(text.isdigit() and len(text) <= _NUMBER_DIGITS_MAX for text in numbers):
         raise ValueError(numbers)
-    return _Query(path or b"/", start, *map(int, numbers))
+    offset, limit, known_index = map(int, numbers)
+    return _Query(path or b"/", start, offset, limit, known_index)
 
 
 async def _read(backend: Backend, caller: Caller, route: bytes, query: _Query) -> Document:
@@ -145,5 +145,5 @@ async def _find_roles(backend: Backend, caller: Caller) -> list[Role]:
     user = await backend.authorizer.find_user(caller)
     if user is None and caller.authorization:
         return []
-    names = (GUEST,) if user is None else user.roles or ()
+    names = (GUEST,) if user is None else (user.roles or ())
     return [role for name in names if (role := store.find_role(name))]

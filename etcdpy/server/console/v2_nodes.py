@@ -62,7 +62,7 @@ def list_page(
     have their TTL and the start of their value, and `directory` has the directory's own TTL.
     """
     directory = tree.find_node(_inside(path))
-    children = {} if directory is None else directory.children or {}
+    children = {} if directory is None else (directory.children or {})
     is_sorted = len(children) <= SORTED_NAMES_MAX
     names: Iterable[bytes] = sorted(children) if is_sorted else children
     nodes: list[Document] = []
@@ -168,16 +168,17 @@ def read_changes(tree: Tree, path: bytes) -> Document:
     """
     inside = _inside(path)
     prefix = inside + b"/"
-    events = [
-        event
-        for event in tree.history
-        if not event.is_refresh
-        and (
-            event.node.key.find(b"/_", len(inside)) < 0
-            if event.node.key.startswith(prefix)
-            else event.node.key == inside or _removes(event, inside)
-        )
-    ]
+    events: list[Event] = []
+    for event in tree.history:
+        if event.is_refresh:
+            continue
+        key = event.node.key
+        if key.startswith(prefix):
+            is_shown = key.find(b"/_", len(inside)) < 0  # no name below the directory is hidden
+        else:
+            is_shown = key == inside or _removes(event, inside)
+        if is_shown:
+            events.append(event)
     return {"nodes": [_change(event) for event in reversed(events[-CHANGES_MAX:])]}
 
 
@@ -193,12 +194,14 @@ async def measure(tree: Tree, path: bytes) -> Document:
     folders: list[_Usage] = []
     total = _Usage(b"")
     current = None
-    path_sizes = [len(path.rstrip(b"/"))]  # of the current node's ancestors, by depth
+    # The length of the path of each ancestor of the current node, by depth.
+    path_sizes = [len(path.rstrip(b"/"))]
     for visited, (depth, name, node) in enumerate(walk(directory, list), 1):
         if depth == 1:
             current = _Usage(name) if node.children is not None and name[:1] != b"_" else None
             if current is not None:
                 folders.append(current)
+        # Drop the entries of the previous branch, and add this node's.
         path_sizes[depth:] = [path_sizes[depth - 1] + 1 + len(name)]
         if node.children is None:
             for usage in (total,) if current is None else (total, current):
@@ -207,7 +210,10 @@ async def measure(tree: Tree, path: bytes) -> Document:
         if visited % MEASURED_STEP_NODES == 0:
             folders[:-1] = _largest(folders[:-1])  # the last one may still grow
             await sleep(0)
-    rows = [{"name": _text(f.name), "keys": f.keys, "bytes": f.size} for f in _largest(folders)]
+    rows = [
+        {"name": _text(folder.name), "keys": folder.keys, "bytes": folder.size}
+        for folder in _largest(folders)
+    ]
     return {"exists": True, "keys": total.keys, "bytes": total.size, "folders": rows}
 
 
@@ -251,8 +257,10 @@ class _EntryCounter:
             return {"count": None}
         names = list(islice(node.children, max(self._names_left, COUNTED_NAMES_MIN)))
         self._names_left -= len(names)
-        # No name contains a slash. This is several times as fast as testing each name.
-        count = len(names) - (b"/" + b"/".join(names)).count(b"/_")
+        # No name contains a slash, so each "/_" starts a hidden name. Counting those is several
+        # times as fast as testing each name.
+        hidden_count = (b"/" + b"/".join(names)).count(b"/_")
+        count = len(names) - hidden_count
         has_more = len(names) < len(node.children)
         return {"count": count, "has_more": True} if has_more else {"count": count}
 
