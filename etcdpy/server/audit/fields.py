@@ -16,7 +16,7 @@ from etcdpy.http.usage.origin import Origin
 TEXT_BYTES_MAX: Final = 1024
 #: A list of keys ends with the entry that reaches this size.
 KEYS_BYTES_MAX: Final = 48 * 1024
-#: The same for a rejected request, which any client can send.
+#: The limit on the list of keys of a rejected request, which any client can send.
 REJECTED_KEYS_BYTES_MAX: Final = 1024
 
 OK: Final = b',"result":"ok"'

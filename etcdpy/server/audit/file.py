@@ -54,7 +54,7 @@ class AuditFile:
         self._rotate_if_needed = rotate_if_needed
         self._is_regular = stat.S_ISREG(os.fstat(handle).st_mode)
         self._is_torn = self._is_regular and _ends_within_line(path)
-        self.failure: Failure | None = None  # of the last attempt to write
+        self.failure: Failure | None = None  # why the last write failed, if it did
         self._is_closing = threading.Event()
         self._batches: SimpleQueue[bytes] = SimpleQueue()  # an empty batch ends the thread
         self._thread = threading.Thread(target=self._run, name="audit log", daemon=True)
@@ -80,6 +80,7 @@ class AuditFile:
 
     def _run(self) -> None:
         try:
+            # Stop at the empty batch from `close`, or when a write still fails during closing.
             while (batch := self._batches.get()) and self._write_with_retries(batch):
                 pass
             with suppress(OSError):  # pipes and terminals cannot be synced
@@ -93,7 +94,8 @@ class AuditFile:
         while True:
             is_last_attempt = self._is_closing.is_set()
             try:
-                self._write(batch[self.written_bytes - end_bytes :])
+                unwritten_bytes = end_bytes - self.written_bytes
+                self._write(batch[-unwritten_bytes:])
             except OSError as error:
                 self.error_count += 1
                 failure = explain_failure(self._path, error)

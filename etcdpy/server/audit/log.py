@@ -47,6 +47,7 @@ class AuditLog:
         self.line_count = 0
         self.dropped_change_count = 0
         self.dropped_rejection_count = 0
+        # The end of the `time` field, followed by the `member` field.
         self._member = b'Z","member":"%x"' % member_id
         self._rejections_per_s = rejections_per_s
         self._clock = clock
