@@ -76,8 +76,9 @@ class PeriodicPolicy:
         self.log_fields: dict[str, object] = {"compact_period": self.retention}
         self.interval_ns = min(period_ns, _HOUR_NS) // SAMPLES_PER_INTERVAL
         self._sample_count = 0  # ticks since the last compaction
-        self._sample_count_min = -(-period_ns // self.interval_ns)  # ticks between compactions
-        self._revisions = deque([revision], self._sample_count_min + 1)
+        # The ticks between compactions. At first they cover the whole period, rounded up.
+        self._sample_count_min = -(-period_ns // self.interval_ns)
+        self._revisions = deque([revision], maxlen=self._sample_count_min + 1)
 
     def tick(self, revision: int) -> int:
         self._sample_count += 1
@@ -115,8 +116,8 @@ class AutoCompactor:
             self._on_compacted()
             return
         reason = error.cause.decode("utf-8", "replace")
-        again = format_duration(self._policy.interval_ns)
-        extra = self._fields("failed", retry_interval=again, error=reason)
+        retry_interval = format_duration(self._policy.interval_ns)
+        extra = self._fields("failed", retry_interval=retry_interval, error=reason)
         log.warning(
             "Failed auto-compaction at revision %d (%s)", self._revision, reason, extra=extra
         )
@@ -126,8 +127,9 @@ class AutoCompactor:
         backend = self._backend
         policy = self._policy
         revision = policy.tick(backend.kv_machine.store.revision)
-        leads = backend.raft.leader_id == backend.member_id
-        if not revision or not leads or not backend.supports_v3 or self._revision:
+        is_leader = backend.raft.leader_id == backend.member_id
+        is_compacting = self._revision != 0
+        if not revision or not is_leader or not backend.supports_v3 or is_compacting:
             return
         self._revision = revision
         self._began_s = self._loop.time()
@@ -136,10 +138,10 @@ class AutoCompactor:
         waiter = BackgroundWaiter(self._on_compacted, self._on_error)
         waiter.propose(backend, Command(COMPACT, CompactionRequest(revision)))
 
-    def _fields(self, done: str, **more: object) -> dict[str, object]:
+    def _fields(self, stage: str, **more: object) -> dict[str, object]:
         """Return the structured fields of a log line."""
         policy = self._policy
-        event = f"{done} auto {policy.kind} compaction"
+        event = f"{stage} auto {policy.kind} compaction"
         return fields(event, revision=self._revision, **policy.log_fields, **more)
 
 

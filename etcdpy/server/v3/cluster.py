@@ -165,10 +165,12 @@ class MemberPromote(_Change):
         request = parse(rpc_pb2.MemberPromoteRequest, message)
         await _check_root(self._context, call)
         changes = self._context.backend.reconfiguration
-        changes.get_learner(request.ID)
+        changes.get_learner(request.ID)  # raises unless the member is a learner
         reply: asyncio.Future[TimeLeft] = asyncio.get_running_loop().create_future()
         self._queries.check_learner(request.ID, reply)
-        if not (await reply).left_s:
+        # The reply to a learner query reuses the TTL field as a flag.
+        is_caught_up = (await reply).left_s != 0
+        if not is_caught_up:
             raise RpcError(Code.FAILED_PRECONDITION, _NOT_READY)
         await changes.promote(request.ID)
         return rpc_pb2.MemberPromoteResponse()
@@ -195,7 +197,8 @@ class MoveLeader(AsyncMethod):
 
 
 def _rpc_error_of(error: ReconfigurationError) -> RpcError:
-    return RpcError(*_FAILURES.get(error.cause, (Code.UNAVAILABLE, error.cause)))
+    code, text = _FAILURES.get(error.cause, (Code.UNAVAILABLE, error.cause))
+    return RpcError(code, text)
 
 
 def _read_urls(texts: Iterable[str]) -> tuple[str, ...]:

@@ -239,7 +239,7 @@ class ServiceContext:
             return
         call = proposal.call
         timeout_ns = call.head.timeout_ns
-        deadline = None
+        deadline = None  # the call's timeout and the time that it has taken, in seconds
         if timeout_ns is not None:
             deadline = (timeout_ns / NS_PER_S, (perf_counter_ns() - call.began_ns) / NS_PER_S)
         client = call.sender.origin.v3_client(call.head.token)
@@ -303,6 +303,8 @@ class Proposal(CallWaiter):
         self._is_done = False
         self.context = context
         raft = context.backend.raft
+        # The count is recorded only while there is no leader; see `set_exception`. Otherwise it is
+        # -1, which matches no later count.
         self._leaders_seen = -1 if raft.leader_id else raft.leaders_seen
 
     def is_awaited(self) -> bool:

@@ -94,7 +94,7 @@ class DeletingProposal(Proposal):
             for operation in request.success + request.failure:
                 self._record_unknown(operation)
         elif isinstance(request, DeleteRangeRequest) and request.range_end:
-            self._record(request, 0, 0)
+            self._record(request, keys_count=0, revision=0)  # both are unknown
 
     def _record(self, request: DeleteRangeRequest, keys_count: int, revision: int) -> None:
         operation = "Txn" if isinstance(self._command.request, TxnRequest) else "DeleteRange"

@@ -32,10 +32,15 @@ def learner_error(call: Call) -> RpcError:
     in 3.6. It reopens a stream only after UNAVAILABLE, in every release.
     """
     fields = go_client_fields(call.head)
-    release = _RELEASE.match(fields[0][1]) if fields else None
+    release = None
+    if fields:
+        _, client_version = fields[0]
+        release = _RELEASE.match(client_version)
     is_unary = not (call.method.is_stream or call.method.is_endless)
-    if is_unary and release and (int(release[1]), int(release[2])) >= (3, 6):
-        return RpcError(Code.FAILED_PRECONDITION, NOT_FOR_LEARNER)
+    if is_unary and release:
+        major, minor = release.groups()
+        if (int(major), int(minor)) >= (3, 6):
+            return RpcError(Code.FAILED_PRECONDITION, NOT_FOR_LEARNER)
     return RpcError(Code.UNAVAILABLE, NOT_FOR_LEARNER)
 
 

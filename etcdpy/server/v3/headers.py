@@ -23,7 +23,8 @@ class ResponseHeaders:
         self._revision = -1
         self._term = -1
         self._last = b""
-        # What surrounds a revision of `_size` bytes in the header of `_term`.
+        # These are the header's bytes before and after the revision. They stay valid while the term
+        # is `_term` and the encoded revision has `_size` bytes.
         self._head = self._tail = b""
         self._size = 0
 
@@ -40,7 +41,7 @@ class ResponseHeaders:
         return header
 
     def _prepare(self, size: int, term: int) -> None:
-        fields = self._ids + RESPONSE_HEADER_REVISION if size else self._ids
+        fields = (self._ids + RESPONSE_HEADER_REVISION) if size else self._ids
         self._tail = number_field(RESPONSE_HEADER_RAFT_TERM, term)
         total = varint(len(fields) + size + len(self._tail))
         self._head = RANGE_RESPONSE_HEADER + total + fields  # the same tag in every response

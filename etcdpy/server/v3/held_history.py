@@ -62,7 +62,8 @@ class HeldHistory:
         else:
             self._needed_s = 0.0
         readers = [reader for reader in self.readers if reader.pins_history()]
-        if self._needed_s >= STALL_S:  # not at once, so that a fast backup survives a compaction
+        # The reset waits for `STALL_S`, so that a fast backup survives a compaction.
+        if self._needed_s >= STALL_S:
             self._needed_s = 0.0
             reason = "the member needs the space of the compacted history"
             if readers:

@@ -32,6 +32,7 @@ def parse_with_password(kind: type[M], data: bytes) -> tuple[M, str]:
         if field is None:
             reader.skip()
             continue
+        # Error messages use the field's name in Go, which begins with a capital letter.
         content = reader.bytes(field.name[0].upper() + field.name[1:])
         if field.name == "password":
             password = content

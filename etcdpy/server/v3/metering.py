@@ -80,4 +80,6 @@ def peek_user(backend: Backend, token: bytes) -> bytes | None:
     if not backend.kv_machine.store.users.is_enabled:
         return b""
     user = backend.tokens.peek(token)
-    return None if not user and index_of(token) > backend.raft.applied else user
+    if not user and index_of(token) > backend.raft.applied:
+        return None
+    return user

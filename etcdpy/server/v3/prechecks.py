@@ -61,7 +61,10 @@ def _may_need_disk(store: Store, intervals: list[KeyInterval]) -> bool:
 
 
 def _is_authorized(context: ServiceContext, call: Call, request: V3Request) -> bool:
-    """Only applying the request may reject it, because this member's permissions can be stale."""
+    """Return whether this member's permissions allow the request.
+
+    They can be stale, so a request that they do not allow is still proposed, without the reads.
+    """
     try:
         context.authorize(call, request)
     except V3Error:
@@ -110,6 +113,7 @@ class _Precheck:
         if self._call.is_over:
             return False
         try:
+            # The loop advances the generator by one step, and falls through once it has ended.
             for _ in self._work:
                 return True
             self._context.propose_for(self._proposal, self._command)

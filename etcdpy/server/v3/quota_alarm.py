@@ -45,7 +45,8 @@ class QuotaAlarm:
 
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
-        # These identify the store. Referencing the store would keep a replaced one's files on disk.
+        # The alarms object shows whether a snapshot has replaced the store. A reference to the
+        # store itself would keep the files of a replaced one on disk.
         self._alarms = backend.kv_machine.store.alarms
         self._put_count = 0  # the put count of that store at the last check
         self._lease_count = len(backend.kv_machine.store.leases)
@@ -134,7 +135,8 @@ class _Disarmer:
         is_raised = (NOSPACE, backend.member_id) in backend.kv_machine.store.alarms.automatic
         if backend.size.is_disk_full:
             self._disk_full_s = now_s
-        # A log without room stores the alarm only once the disks are no longer full.
+        # A log without room stores the alarm only once the disks are no longer full, so disks that
+        # were full recently also count as the alarm's cause.
         was_disk_full = now_s - self._disk_full_s < DISARM_AFTER_DISKS_S
         self._is_for_disks = is_raised and (self._is_for_disks or was_disk_full)
         wait_s = DISARM_AFTER_DISKS_S if self._is_for_disks else DISARM_AFTER_S

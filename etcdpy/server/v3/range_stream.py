@@ -94,7 +94,9 @@ class _Stream(ReadJob):
             yield from self.wait()
         if is_large:
             yield from self.take_turn()
-        if not cursor.pins_history:  # otherwise the stream would fail because it had to wait
+        # Keep the pin if a compaction has passed the revision during the wait. Without it, the
+        # stream would fail only because it had to wait.
+        if not cursor.pins_history:
             cursor.unpin()
         while True:
             kvs = cursor.next_part(context.kv_machine.store)

@@ -106,7 +106,8 @@ class ReadJob:
             fail_call(self.call, error)
         if self.call.is_over:
             self.release()
-        elif is_done:  # the claim covers what is queued
+        elif is_done:
+            # The grant is kept until the call ends, because it covers the queued response.
             self._steps = None
             self.unpin()
         else:
@@ -145,7 +146,7 @@ class ReadJob:
         self.resume()
 
     def find_stall(self) -> Hashable:
-        """Return None unless the call waits for its client; then a measure of the progress."""
+        """Return a value that changes as the client reads, or None if nothing waits for it."""
         return find_call_stall(self.call)
 
     def reset(self) -> None:
@@ -161,7 +162,8 @@ def start_read(context: ServiceContext, call: Call, request: V3Request) -> None:
     """Serve a Range or a read-only Txn. Most end in their first step, and need no job."""
     scheduler = context.scheduler
     kv_machine = context.kv_machine
-    began_s = None if call.is_over or sorts_by_value(request) else scheduler.try_begin_step()
+    needs_job = call.is_over or sorts_by_value(request)
+    began_s = None if needs_job else scheduler.try_begin_step()
     if began_s is None:
         SlicedRead(context, call, request).start()
         return
@@ -268,7 +270,7 @@ class SlicedRead(ReadJob):
         body = yield from encode_result(result, header)
         if is_by_value:  # the values are loaded, and replace the estimate
             held_bytes = body.size
-        yield from self._send(reading, body, held_bytes, key_count > SMALL_KEYS_MAX)
+        yield from self._send(reading, body, held_bytes, is_large=key_count > SMALL_KEYS_MAX)
 
     def _send(
         self, reading: ReadOperation, body: ResponseBody, held_bytes: int, is_large: bool
@@ -308,7 +310,9 @@ class SlicedRead(ReadJob):
             left_bytes -= batch.size
             batch = ResponseBody()  # so that the values are freed as soon as they are sent
             yield from self.drain()
-            grant.claim(held_bytes * left_bytes // size + min(left_bytes, batch_bytes))
+            # Claim the share of the entries that is still unsent, and the next batch of values.
+            unsent_entries_bytes = held_bytes * left_bytes // size
+            grant.claim(unsent_entries_bytes + min(left_bytes, batch_bytes))
             if is_large:
                 yield from self.take_turn()
             batch = yield from _load(reading, rest, batch_bytes, may_evict)

@@ -94,7 +94,8 @@ def look_up(context: ServiceContext, call: Call, key: bytes) -> None:
     else:  # the response stays in memory until the client reads it
         job = SlicedRead(context, call, RangeRequest(key))
         if not job.try_reply([header, encoded_kv, _COUNT_ONE]):
-            job.start()  # which waits for memory without holding the value
+            # There is no room for the response. The job waits for it without holding the value.
+            job.start()
             return
     kv_machine.metrics.ranges.observe(took_ns)
 

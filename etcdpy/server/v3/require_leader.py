@@ -21,10 +21,14 @@ _KEEP_ALIVE: Final = b"/etcdserverpb.Lease/LeaseKeepAlive"
 def has_leader_for(call: Call, backend: Backend) -> bool:
     """Return whether there is a leader that can serve `call`.
 
-    Go's client requires one for its renewals, which a leader with a stalled disk still serves.
+    Go's client requires a leader for its renewals. A leader whose disk is stalled still serves
+    renewals, so it counts for them.
     """
     raft = backend.raft
-    return bool(raft.newest_leader[1] if call.head.path == _KEEP_ALIVE else raft.leader_id)
+    if call.head.path == _KEEP_ALIVE:
+        _, newest_leader_id = raft.newest_leader
+        return bool(newest_leader_id)
+    return bool(raft.leader_id)
 
 
 class LeaderMonitor:

@@ -23,8 +23,10 @@ PIECE_BYTES: Final = 32 * 1024
 STUBS_PER_SLICE: Final = 1_000
 #: Stubs are grouped into lists whose versions have at most this size, unless a list has only one.
 BATCH_BYTES: Final = 256 * 1024
-#: A transaction with more different results is encoded in steps.
+#: A transaction with more operations is encoded in steps, unless all have the same result.
 _SHORT_OPERATIONS_MAX: Final = 8
+#: Stands for the revision of a nested transaction, whose header is empty.
+_NO_REVISION: Final = -1
 
 _SUCCEEDED: Final = number_field(tags.TXN_RESPONSE_SUCCEEDED, 1)
 _MORE: Final = number_field(tags.RANGE_RESPONSE_MORE, 1)
@@ -39,6 +41,7 @@ def _successful_put(size: int) -> bytes:
     return fields[: len(fields) - size]
 
 
+#: The result of `_successful_put` for each size of an encoded revision.
 _SUCCESSFUL_PUTS: Final = [_successful_put(size) for size in range(10)]
 
 
@@ -50,7 +53,10 @@ class KvList:
     def __init__(
         self, items: list[bytes], tag: bytes = b"", size: int = 0, has_stubs: bool = False
     ) -> None:
-        """`size` is that of the versions, and is needed only to send the response in batches."""
+        """`size` is the total size of the items once all stubs are replaced by their versions.
+
+        It may be left at 0 unless the response is sent in batches.
+        """
         self.items = items
         self.tag = tag
         self.size = size
@@ -78,6 +84,7 @@ class ResponseBody:
             if begin:
                 yield
             items = entries[begin : begin + STUBS_PER_SLICE]
+            # A stub begins with a zero byte and sorts first, so `min` finds one without a loop.
             has_stubs = min(items)[0] == STUB
             size = sum(map(size_of, items)) if has_stubs else sum(map(len, items))
             self.size += size
@@ -125,7 +132,9 @@ def _flatten(parts: list[bytes | KvList]) -> Iterator[bytes]:
         elif part.tag:
             for encoded_kv in part.items:
                 yield part.tag + encoded_kv[1:]
-        elif part.size:  # at most one batch, so uneven values cannot make a piece much larger
+        elif part.size:
+            # Pieces are cut by the average size of an item. The list is at most one batch, which
+            # limits the size of a piece even if the items differ widely in size.
             count = max(1, len(part.items) * PIECE_BYTES // part.size)
             for begin in range(0, len(part.items), count):
                 yield b"".join(part.items[begin : begin + count])
@@ -154,6 +163,7 @@ def _maybe_encode_range(result: RangeResult) -> bytes | None:
     kvs = result.kvs
     if len(kvs) > STUBS_PER_SLICE or sum(map(len, kvs)) > PIECE_BYTES:
         return None
+    # A stub begins with a zero byte and sorts first, so `min` finds one without a loop.
     if kvs and min(kvs)[0] == STUB:
         return None
     count = number_field(tags.RANGE_RESPONSE_COUNT, result.count)
@@ -167,19 +177,23 @@ def _maybe_encode_txn(result: TxnResult) -> bytes | None:
         return fields
     response = responses[0]
     count = len(responses)
-    if fields and count == 1 and isinstance(response, PutResult) and response.prev_kv is None:
+    is_single_success = result.succeeded and count == 1
+    if is_single_success and isinstance(response, PutResult) and response.prev_kv is None:
         revision = varint(response.revision)
         return _SUCCESSFUL_PUTS[len(revision)] + revision
-    repeat_count = count if responses.count(response) == count else 1
+    # If all operations have the same result, it is encoded once and repeated.
+    are_all_equal = responses.count(response) == count
+    repeat_count = count if are_all_equal else 1
+    encoded_count = 1 if are_all_equal else count
     if repeat_count == 1 and count > _SHORT_OPERATIONS_MAX:
         return None
     header = b""
-    header_revision = -1
-    for response in responses[: count // repeat_count]:
+    header_revision = _NO_REVISION
+    for response in responses[:encoded_count]:
         inner = maybe_encode_short(response)
         if inner is None or len(fields) + len(inner) * repeat_count > PIECE_BYTES:
             return None
-        nested_revision = -1 if isinstance(response, TxnResult) else response.revision
+        nested_revision = _NO_REVISION if isinstance(response, TxnResult) else response.revision
         if nested_revision != header_revision or not header:  # most operations share a header
             header = _inner_header(response)
             header_revision = nested_revision

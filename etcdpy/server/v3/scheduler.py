@@ -58,7 +58,7 @@ class Scheduler:
         return self._clock() if self._left_s > 0 else None
 
     def end_step(self, began_s: float) -> None:
-        """Count the time of such a step."""
+        """Charge the budget for a step that began with `try_begin_step`."""
         self._left_s -= self._clock() - began_s
         if not self._is_due:
             self._schedule()

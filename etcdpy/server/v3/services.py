@@ -58,7 +58,7 @@ def methods_of(
     dispatcher = Dispatcher(backend.kv_machine, schedulers, loop)
     leader_monitor = leader_monitor or LeaderMonitor(backend, loop)
     lessor = lessor or Lessor(backend, loop)
-    times = LeaderQueries(backend, lessor, loop, boot=secrets.randbits(63))
+    queries = LeaderQueries(backend, lessor, loop, boot=secrets.randbits(63))
     watch = WatchMethod(context, dispatcher, leader_monitor, loop)
     if on_queues is not None:
         on_queues(Queues(context, dispatcher, watch.memory))
@@ -69,8 +69,8 @@ def methods_of(
     return {
         **kv_methods(context),
         b"/etcdserverpb.Watch/Watch": watch,
-        **lease_methods(context, lessor, times, leader_monitor),
-        **cluster_methods(context, times),
+        **lease_methods(context, lessor, queries, leader_monitor),
+        **cluster_methods(context, queries),
         **auth_methods(context),
         **maintenance_methods(context),
     }

@@ -46,7 +46,7 @@ class StreamGate:
     def __init__(self, loop: Loop) -> None:
         self._loop = loop
         self._calls: list[Call] = []
-        self._refusal = ""
+        self._refusal = ""  # the error text while the gate is closed, and empty while it is open
 
     def add(self, call: Call) -> None:
         """Keep track of a new stream. While the gate is closed, it is rejected instead."""
@@ -61,6 +61,9 @@ class StreamGate:
         """End all streams with `refusal`, unless it is empty. Call this regularly."""
         calls = [call for call in self._calls if not call.is_over]
         self._refusal = refusal
-        self._calls = [] if refusal else calls
-        for call in calls if refusal else ():
+        if not refusal:
+            self._calls = calls
+            return
+        self._calls = []
+        for call in calls:
             call.abort(Code.UNAVAILABLE, refusal)

@@ -34,6 +34,6 @@ class _WriteResponse(SlicedRead):
         body = yield from encode_result(result, self.context.headers.at(result.revision))
         count = sum([len(part.items) for part in body.parts if isinstance(part, KvList)])
         try:
-            yield from self._send(reading, body, count * ENTRY_BYTES, False)
+            yield from self._send(reading, body, count * ENTRY_BYTES, is_large=False)
         except UnreadableVersionError:
             raise V3Error(RESPONSE_UNREADABLE) from None

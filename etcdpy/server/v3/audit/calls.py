@@ -101,5 +101,6 @@ def _may_have_effect(code: int, text: str) -> bool:
     if code == Code.UNAVAILABLE:
         return text not in _NOT_ATTEMPTED
     if code == Code.INTERNAL:
-        return not text.startswith("grpc: ")  # otherwise the request could not be decoded
+        # A text that starts with "grpc: " means that the request could not be decoded.
+        return not text.startswith("grpc: ")
     return code in _ABANDONED or text.startswith(_INTERRUPTED)

@@ -36,7 +36,7 @@ TXN_BYTES_MAX: Final = 64 * 1024
 class Kind(Enum):
     """When a method's calls are recorded. All kinds are recorded when they are rejected."""
 
-    READ = 0  # at no other time
+    READ = 0  # only when they are rejected
     PROPOSED = 1  # when their command has an outcome; without a command they have no effect
     DIRECT = 2  # when they end
     SESSION = 3  # like DIRECT, but cancelling one loses nothing: a login, a lock or an election
@@ -116,12 +116,13 @@ def _auth(kind: str, user: str = "", role: str = "") -> Describe:
     def describe(message: bytes, users: Users) -> bytes:
         request_type = getattr(rpc_pb2, kind)
         has_password = "password" in request_type.DESCRIPTOR.fields_by_name
-        parsed: Any = (
-            parse_with_password(request_type, message)[0]
-            if has_password
-            else parse(request_type, message)
-        )
+        parsed: Any
+        if has_password:
+            parsed, _ = parse_with_password(request_type, message)
+        else:
+            parsed = parse(request_type, message)
         names = [getattr(parsed, field).encode() if field else b"" for field in (user, role)]
+        # LOG_IN stands for any action here, so that only the user and the role are described.
         return describe_attempt(UserRequest(Action.LOG_IN, *names), users, is_rejected=True)
 
     return describe
@@ -137,7 +138,9 @@ def _lock(message: bytes, _users: Users) -> bytes:
 
 
 def _unlock(message: bytes, _users: Users) -> bytes:
-    return _candidate(parse(lock_pb2.UnlockRequest, message).key.rpartition(b"/")[0])
+    key = parse(lock_pb2.UnlockRequest, message).key
+    lock_name, _, _ = key.rpartition(b"/")
+    return _candidate(lock_name)
 
 
 def _campaign(message: bytes, _users: Users) -> bytes:
@@ -159,7 +162,7 @@ _proposed = partial(Operation, Kind.PROPOSED)
 _direct = partial(Operation, Kind.DIRECT)
 _session = partial(Operation, Kind.SESSION)
 
-#: By the last part of the method's path.
+#: How each method is recorded, by the last part of its path.
 OPERATIONS: Final[dict[str, Operation]] = {
     "Range": _read(partial(_decoded, read_range)),
     "RangeStream": _read(partial(_decoded, read_range)),

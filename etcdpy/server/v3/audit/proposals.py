@@ -36,7 +36,8 @@ class ProposalAudit:
         """`find_user` also knows v2's users, who may administer v3 while only v2 has auth."""
         self.log = log
         self._kv_machine = kv_machine
-        self._operations: dict[bytes, bytes] = {}  # by the path of a method that is served
+        # This caches the encoded `operation` field of each method, by its gRPC path.
+        self._operations: dict[bytes, bytes] = {}
         self._find_user = find_user
 
     def wrap(self, command: Command, waiter: ResultReceiver) -> "AuditedProposal | None":
@@ -45,7 +46,8 @@ class ProposalAudit:
         if command.kind == LEASE_CHECKPOINT:  # bookkeeping that changes nothing for clients
             return None
         if isinstance(request, UserRequest) and request.action == Action.LOG_IN:
-            return None  # recorded with its call, because a signed token needs no command
+            # A login is recorded with its call, because a signed token needs no command.
+            return None
         call = waiter.call if isinstance(waiter, CallWaiter) else None
         # A write that exceeds the quota waits for an alarm, which is not that client's request.
         if call is None or (command.kind == ALARM and call.head.path != _ALARM_PATH):
@@ -126,7 +128,7 @@ class AuditedProposal:
         self._start = start
 
     def withdraw(self) -> None:
-        """Leave the line to the call, because the command could not be proposed."""
+        """Let `CallAudit` record the call, because the command could not be proposed."""
         if self._call is not None:
             self._call.is_audited = False
 
@@ -149,7 +151,7 @@ class AuditedProposal:
             if not isinstance(error, V3Error):
                 self._audit.record_unknown(self._start, self._command, error.cause)
             elif self._call is None or not self._call.sender.origin.is_internal:
-                # Otherwise the lock or election reports the rejection as its own.
+                # The rejection of an internal call is recorded by its lock or election instead.
                 self._audit.record_rejected(self._start, self._command, error)
         except Exception as failure:
             self._audit.log.drop_after(failure)

@@ -21,7 +21,8 @@ _BY_TEXT: Final[dict[str, bytes]] = {
     errors.NO_SPACE.text: reasons.QUOTA,
     errors.LEASE_NOT_FOUND.text: reasons.PRECONDITION,
     "etcdserver: too many requests": reasons.RATE_LIMITED,
-    NOT_FOR_LEARNER: reasons.UNAVAILABLE,  # its code depends on the client
+    # This error is matched by its text because its status code depends on the client.
+    NOT_FOR_LEARNER: reasons.UNAVAILABLE,
 }
 _BY_CODE: Final[dict[int, bytes]] = {
     Code.UNAUTHENTICATED: reasons.UNAUTHENTICATED,

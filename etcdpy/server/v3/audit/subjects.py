@@ -58,7 +58,8 @@ def _describe_branch(request: TxnRequest, result: TxnResult) -> bytes:
 
 
 def _applied_entry(write: tuple[V3Request, Result]) -> bytes:
-    return _entry(write[0], write[1])
+    request, result = write
+    return _entry(request, result)
 
 
 def _attempted_entry(request: V3Request) -> bytes:
@@ -110,9 +111,8 @@ def _lease_of(request: PutRequest) -> bytes:
 
 
 def _describe_auth(request: UserRequest, user: bytes) -> bytes:
-    user_and_role = fields.optional_text(b"target_user", user) + fields.optional_text(
-        b"role", request.role
-    )
+    user_and_role = fields.optional_text(b"target_user", user)
+    user_and_role += fields.optional_text(b"role", request.role)
     if request.action not in (Action.GRANT, Action.REVOKE):
         return user_and_role
     extra = fields.optional_text(b"range_end", request.range_end)

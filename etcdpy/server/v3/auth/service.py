@@ -251,8 +251,8 @@ def _show_user(users: Users, parsed: Any, bearer: TokenIdentity) -> Any:
 
 def _show_role(users: Users, parsed: Any, bearer: TokenIdentity) -> Any:
     name = parsed.role.encode()
-    own = users.by_name.get(bearer.user)
-    if own is None or name not in own.roles:
+    caller = users.by_name.get(bearer.user)
+    if caller is None or name not in caller.roles:
         users.check_root(bearer.user)
     role = users.roles.get(name)
     if role is None:

@@ -65,7 +65,7 @@ class Candidate:
         self._plan_clean_up(rpc_pb2.Compare(target=rpc_pb2.Compare.VERSION, version=version))
 
     async def write(self, put: rpc_pb2.PutRequest) -> bool:
-        """Write the key, and return true, unless it is gone."""
+        """Write the key if it is still in the queue, and return whether it was."""
         response = await self._caller.txn(
             guarded(self.key, self.revision, rpc_pb2.RequestOp(request_put=put))
         )
@@ -84,13 +84,16 @@ class Candidate:
             return
         greater = rpc_pb2.Compare.GREATER
         compare = rpc_pb2.Compare
+        # The key is the oldest if no key in the queue was created before this revision.
         is_oldest = compare(result=greater, target=compare.CREATE, key=self._name + BEGIN)
         is_oldest.range_end = self._name + END
         is_oldest.create_revision = self.revision - 1
+        # The key is kept if all comparisons hold, and deleted otherwise.
         keep = rpc_pb2.TxnRequest(compare=[is_oldest], failure=[deletion_of(self.key)])
         if self.adopted is None:
             keep.compare.add(result=greater, target=compare.VERSION, key=self.key, version=1)
         first = rpc_pb2.RequestOp(request_txn=keep)
+        # A repeated clean-up also keeps a key that was written after this call's own write.
         own_write.key = self.key
         own_write.result = greater
         later = rpc_pb2.RequestOp(request_txn=rpc_pb2.TxnRequest(compare=[own_write]))
@@ -100,7 +103,7 @@ class Candidate:
         )
 
     async def wait_for_turn(self) -> bool:
-        """Wait until the key is the oldest, and return true, unless it is gone.
+        """Return True once the key is the oldest, or False if the key is deleted before that.
 
         Only the newest of the older keys is watched, so each departure wakes a single waiter.
         """
@@ -149,7 +152,9 @@ async def acquire(
         caller.clean_up = None
         if adopted is None:
             raise RpcError(Code.UNKNOWN, expired)
-        try:  # this call may have overtaken the clean-up or the release of an earlier one
+        # The adopted key may have been deleted by the late clean-up or release of an earlier call,
+        # so queue up again.
+        try:
             candidate = await queue_up(caller, name, lease, value)
         except RpcError as error:
             if error.text == LEASE_NOT_FOUND.text:

@@ -110,7 +110,7 @@ async def _wait_for_first(
     async for response in caller.watch(name + BEGIN, name + END, revision):
         for event in response.events:
             if event.type == kv_pb2.Event.PUT:
-                # the response may include later revisions
+                # Report the event's own revision, because the response may include later ones.
                 response.header.revision = event.kv.mod_revision
                 return response.header, event.kv
     raise AssertionError("a watch always ends by raising an error")

@@ -96,6 +96,7 @@ class Recipe(AsyncMethod):
             super().interrupt(call)
         else:
             with suppress(RuntimeError):  # the handler has already ended
+                # A deadline in the past cancels the handler at once.
                 caller.deadline.reschedule(0)
 
     @property
@@ -159,6 +160,7 @@ class InternalClient:
         self._call = call
         self._is_stream = is_stream
         self._watch_fields = go_client_fields(call.head) if is_stream else []
+        # `_fields` is the metadata of the next internal call, and `_later_fields` of the rest.
         self._fields = self._later_fields = _credentials_of(call)
         if call.head.requires_leader:
             self._fields = [*self._fields, (b"hasleader", b"true")]

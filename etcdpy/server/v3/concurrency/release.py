@@ -22,7 +22,8 @@ class Releases:
 
     def __init__(self, *, is_proxy: bool) -> None:
         self._is_proxy = is_proxy
-        self._revision = 0  # the latest one seen: the highest would outlast a restore
+        # This is the revision seen last. The highest one would be wrong after a restore.
+        self._revision = 0
 
     def observe(self, header: rpc_pb2.ResponseHeader) -> None:
         """Record the revision of a response, which covers the keys that were written before it."""
@@ -38,10 +39,12 @@ class Releases:
         get = rpc_pb2.RangeRequest(key=key)
         revision = self._revision
         if not self._is_proxy:
-            # Serializable, so that the deletion is proposed even if the client leaves in a stall.
+            # The read is serializable, so that a stalled cluster cannot hold it up until the client
+            # has left, in which case the deletion would never be proposed.
             current = await caller.read(rpc_pb2.RangeRequest(key=key, serializable=True))
             revision = current.header.revision
-        # The first attempt may be the only one, if the client leaves in a stall.
+        # The first attempt must cover the key's creation, because there is no second attempt if the
+        # client leaves while the cluster is stalled.
         revision = max(revision, created or 0)
         attempt_count = 0
         while True:
@@ -55,9 +58,13 @@ class Releases:
             else:
                 response = await caller.txn(request)
             self.observe(response.header)
-            kvs = () if response.succeeded else response.responses[0].response_range.kvs
-            if not kvs or created not in (None, kvs[0].create_revision):
+            if response.succeeded:
                 return response.header
+            kvs = response.responses[0].response_range.kvs
+            if not kvs:
+                return response.header
+            if created is not None and created != kvs[0].create_revision:
+                return response.header  # the key has been deleted and created again
             created = kvs[0].create_revision
             revision = response.header.revision
             attempt_count += 1

@@ -102,7 +102,8 @@ class Gateway:
         if exchange.head.method != "POST" and not has_socket:
             exchange.respond(failure(_BAD_METHOD))
             return
-        is_named = any(exchange.connection.info.certificate_names[:1])  # the others are CAs
+        # Only the first name is the client's. The others are those of the CAs in its chain.
+        is_named = any(exchange.connection.info.certificate_names[:1])
         if is_named and not self._uses_certificates and await _is_auth_enabled(self._port):
             exchange.respond(_WITH_NAME)
             return
@@ -186,7 +187,8 @@ class Gateway:
         if len(body) > self._body_bytes_max:
             return None
         limit = self._operations_max
-        return (await read_messages_async(kind, body, is_stream=False, operations_max=limit))[0]
+        messages = await read_messages_async(kind, body, is_stream=False, operations_max=limit)
+        return messages[0]
 
 
 def _open_call(
@@ -195,13 +197,15 @@ def _open_call(
     """Start the gRPC call, unless the client has just left: nothing would cancel it then."""
     if exchange.is_done:
         return None
-    exchange.is_audited = True  # as the gRPC call
+    # The audit log records the gRPC call, so the HTTP request needs no line of its own.
+    exchange.is_audited = True
     return client.open_raw(target.path, metadata=_metadata_of(exchange, deadline_s))
 
 
 async def _is_auth_enabled(port: InProcessServer) -> bool:
     """Return whether authentication is enabled."""
-    with closing(port.connect()) as client:  # not the client's connection, whose calls are limited
+    # Open a separate connection, because the number of calls on the client's own is limited.
+    with closing(port.connect()) as client:
         response = await client.call("/etcdserverpb.Auth/AuthStatus", b"")
     if response.status.is_ok:
         return AuthStatusResponse.FromString(response.message).enabled
@@ -217,7 +221,8 @@ def _deadline_of(exchange: Exchange) -> float | None:
     if match is None:
         shown = text.encode("utf-8", "replace").decode()
         raise BadBodyError(f"invalid grpc-timeout: {shown}")
-    timeout_s = min(int(match[1]) * _UNITS_S[match[2]], _TIMEOUT_COUNT_MAX)
+    count, unit = match.groups()
+    timeout_s = min(int(count) * _UNITS_S[unit], _TIMEOUT_COUNT_MAX)
     return running_loop().time() + timeout_s if timeout_s else None
 
 

@@ -81,6 +81,7 @@ def read_messages(
         messages = [encode_message(descriptor, value, operations_max) for value in values]
     except (JsonError, MappingError) as error:
         raise BadBodyError(str(error)) from None
+    # For a unary call, an empty body stands for an empty request.
     return messages if messages or is_stream else [b""]
 
 
@@ -107,19 +108,20 @@ def write_error(status: Status) -> bytes:
 def write_stream_error(status: Status) -> bytes:
     """Return the last line of a failed stream, with the fields of both grpc-gateway versions."""
     http_code = STATUS_BY_CODE.get(status.code, 500)
-    older: dict[str, str | int] = {
+    old_gateway_fields: dict[str, str | int] = {
         "grpc_code": status.code,
         "http_code": http_code,
         "http_status": _PHRASES[http_code],
     }
-    return _write({"error": _describe(status) | older}) + b"\n"
+    return _write({"error": _describe(status) | old_gateway_fields}) + b"\n"
 
 
 def failure(status: Status, *, is_stream: bool = False, has_challenge: bool = False) -> Response:
     """Return the HTTP response for a call that failed before anything was sent."""
     body = write_stream_error(status) if is_stream else write_error(status)
     headers = JSON_TYPE + RETRY_AFTER if status.text == RATE_LIMITED else JSON_TYPE
-    if has_challenge and status.code == Code.UNAUTHENTICATED:  # its text never quotes the request
+    # The text of this status is safe in a header, because it never quotes the request.
+    if has_challenge and status.code == Code.UNAUTHENTICATED:
         headers += b"WWW-Authenticate: %b\r\n" % status.text.encode()
     return Response(STATUS_BY_CODE.get(status.code, 500), headers, body)
 

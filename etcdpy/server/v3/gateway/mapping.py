@@ -61,6 +61,7 @@ def encode_message(kind: Descriptor, value: Value, operations_max: int, depth: i
     A transaction with more than `operations_max` entries in a list is rejected without converting
     them. Raises: MappingError.
     """
+    # The parser represents a JSON object as a tuple of its names and values.
     if not isinstance(value, tuple):
         raise MappingError(f"json: cannot unmarshal {kind_of(value)} into {kind.name}")
     if depth > _DEPTH_MAX:
@@ -147,7 +148,9 @@ def _read_bytes(value: Value) -> bytes | None:
         return None
     try:
         data = a2b_base64(value, strict_mode=True)
-        if len(value) == (len(data) + 2) // 3 * 4:  # strict mode can accept excess padding
+        # Strict mode can accept excess padding, so check for four characters per three bytes.
+        encoded_size = (len(data) + 2) // 3 * 4
+        if len(value) == encoded_size:
             return data
     except ValueError:
         pass
@@ -164,7 +167,8 @@ def _read_other_base64(text: bytes) -> bytes | None:
     text = text.translate(None, b"\r\n")
     digits = text.rstrip(b"=")
     padding = b"=" * (-len(digits) % 4)
-    if text[len(digits) :] != (padding if is_padded else b"") or b"=" in digits:
+    expected_padding = padding if is_padded else b""
+    if text[len(digits) :] != expected_padding or b"=" in digits:
         return None
     try:
         return a2b_base64(digits + padding, strict_mode=True)
@@ -202,8 +206,10 @@ def _parse_integer(text: bytes) -> int | None:
     exponent = int(exponent_sign + exponent_digits)
     size = len(whole) + exponent  # how many digits precede the decimal point
     digits = whole + fraction
-    if not 0 < size <= _DIGITS_MAX or digits[size:].strip(b"0"):
+    if not 0 < size <= _DIGITS_MAX:
         return None
+    if digits[size:].strip(b"0"):
+        return None  # the number is not whole
     return int(sign + digits[:size].ljust(size, b"0"))
 
 
@@ -230,18 +236,21 @@ def _fields_of(kind: Descriptor) -> Mapping[str, _Field]:
     for field in kind.fields:
         message = field.message_type
         enum = field.enum_type
+        constants = None
+        if enum is not None:
+            constants = {constant.name: constant.number for constant in enum.values}
         oneof = field.containing_oneof
         type_name, read = _SCALARS[field.type] if message is None else ("message", None)
         fields[field.name] = fields[field.json_name] = _Field(
-            field.name,
-            field.number,
-            tag_of(field.number, LENGTH_DELIMITED if field.type in _SIZED_TYPES else VARINT),
-            type_name,
-            field.is_repeated,
-            not field.is_repeated and not field.has_presence,
-            "" if oneof is None else oneof.name,
-            message,
-            None if enum is None else {constant.name: constant.number for constant in enum.values},
-            read,
+            name=field.name,
+            number=field.number,
+            tag=tag_of(field.number, LENGTH_DELIMITED if field.type in _SIZED_TYPES else VARINT),
+            type_name=type_name,
+            is_repeated=field.is_repeated,
+            omits_default=not field.is_repeated and not field.has_presence,
+            oneof="" if oneof is None else oneof.name,
+            message=message,
+            enum=constants,
+            read=read,
         )
     return fields

@@ -31,9 +31,9 @@ def _etcdserver_method(
 
     `messages` defaults to `method`.
     """
-    request, response = (
-        getattr(rpc_pb2, f"{messages or method}{end}") for end in ("Request", "Response")
-    )
+    stem = messages or method
+    request = getattr(rpc_pb2, f"{stem}Request")
+    response = getattr(rpc_pb2, f"{stem}Response")
     return RpcMethod(f"/etcdserverpb.{service}/{method}", request, response, is_server_stream)
 
 
@@ -106,7 +106,10 @@ METHODS: Final[dict[str, RpcMethod]] = {
         f"{_ELECTION}Leader", election_pb2.LeaderRequest, election_pb2.LeaderResponse
     ),
     "election/observe": RpcMethod(
-        f"{_ELECTION}Observe", election_pb2.LeaderRequest, election_pb2.LeaderResponse, True
+        f"{_ELECTION}Observe",
+        election_pb2.LeaderRequest,
+        election_pb2.LeaderResponse,
+        is_server_stream=True,
     ),
     "election/resign": RpcMethod(
         f"{_ELECTION}Resign", election_pb2.ResignRequest, election_pb2.ResignResponse

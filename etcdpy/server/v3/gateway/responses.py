@@ -82,13 +82,15 @@ class Responses:
         A short response has only one part.
         Raises: TruncatedError if the call ends in the middle of the response.
         """
-        size = int.from_bytes(self._take(PREFIX_BYTES), "big")  # it is never compressed
+        # The prefix is a compression flag and a length. The flag is always 0 here.
+        size = int.from_bytes(self._take(PREFIX_BYTES), "big")
         if size <= SHORT_BYTES:
             await self._fill(size)
             data = self._take(size)
             await self._spend(size)
             if (message := _maybe_parse(kind, data)) is not None:
-                return (write_result if is_stream else write_message)(message)
+                return write_result(message) if is_stream else write_message(message)
+            # The message nests too deeply to parse at once, so put it back and treat it as long.
             self._input[:0] = data
         await self._output.prepare(size)
         self._parts.append(b'{"result":' if is_stream else b"")
@@ -218,7 +220,7 @@ def _measure_batch(data: bytearray, left_bytes: int) -> int:
     """Return the size of the leading fields that fit into `SHORT_BYTES`; 0 for a long field."""
     size = 0
     while size < left_bytes:
-        end = find_field(data, size)[2]
+        _, _, end = find_field(data, size)
         if end > SHORT_BYTES:
             break
         size = end

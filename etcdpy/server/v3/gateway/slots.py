@@ -36,6 +36,7 @@ class CallSlots:
                 FlowControl(exchange, on_disconnect=partial(_expire, timeout))
                 await self._free.acquire()
         except TimeoutError:
+            # `_expire` moves the timeout when the client disconnects.
             has_left = timeout.when() != deadline_s
             return Status(Code.CANCELED, "context canceled") if has_left else TIMED_OUT
         finally:

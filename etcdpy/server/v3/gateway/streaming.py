@@ -128,7 +128,7 @@ class Splitter:
     def feed(self, data: bytes) -> bytes:
         """Add a chunk and return the values that it completes."""
         self._text += data
-        whole = 0
+        complete_bytes = 0
         scanned_to = self._at
         size = len(self._text)
         for mark in _MARKS.finditer(self._text, self._at):
@@ -136,15 +136,15 @@ class Splitter:
             scanned_to = mark.end()
             if sign == b'"':
                 self._is_quoted = not self._is_quoted
-            elif not self._is_quoted and len(sign) == 1:
+            elif not self._is_quoted and len(sign) == 1:  # a bracket, not an escape sequence
                 self._depth += 1 if sign in b"{[" else -1
                 if self._depth <= 0:
-                    whole = mark.end()
+                    complete_bytes = mark.end()
         # A trailing backslash is scanned again, together with the character that follows it.
         ends_in_escape = scanned_to < size and self._text.endswith(b"\\")
-        completed = self._text[:whole]
-        self._text = self._text[whole:]
-        self._at = size - whole
+        completed = self._text[:complete_bytes]
+        self._text = self._text[complete_bytes:]
+        self._at = size - complete_bytes
         if ends_in_escape:
             self._at -= 1
         return completed
@@ -209,11 +209,12 @@ class _Chunk(TaskHolder):
         client = connection.origin.v3_client(exchange.head.fields.authorization)
         super().__init__(memory, client, connection.find_transport())
         self.parts: list[bytes] = []
-        self.is_sent = False  # its memory is now the transport's buffer
+        # Once the chunk is sent, its claim covers the transport's buffer instead of `parts`.
+        self.is_sent = False
         self._exchange = exchange
 
     def find_stall(self) -> Hashable:
-        """Return None unless the chunk waits for its client; then a measure of the progress."""
+        """Return a value that changes as the client reads, or None if nothing waits for it."""
         return self._exchange.connection.find_stall()
 
     def reset(self) -> None:

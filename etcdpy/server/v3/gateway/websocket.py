@@ -24,6 +24,7 @@ _WAITING_BYTES_MAX: Final = 1 << 20
 _HANDSHAKE: Final = ("Upgrade", "Connection", "Sec-WebSocket-Key", "Sec-WebSocket-Version")
 _SUBPROTOCOL: Final = "Sec-WebSocket-Protocol"
 _BEARER: Final = "Bearer"
+_NORMAL_CLOSURE: Final = 1000
 #: The first byte of a frame that is a whole text or binary message.
 _WHOLE_MESSAGE: Final = (b"\x81", b"\x82")
 #: The header of a client's frame with the longest length field, and with the shortest.
@@ -42,7 +43,7 @@ def find_token(exchange: Exchange) -> bytes:
 
     etcd also takes the cookie `token`, but a browser sends that for the pages of any site.
     """
-    token = exchange.header(_SUBPROTOCOL).partition(_BEARER + ",")[2]
+    _, _, token = exchange.header(_SUBPROTOCOL).partition(_BEARER + ",")
     return token.strip(" ").encode("utf-8", "surrogateescape")
 
 
@@ -95,8 +96,11 @@ def _find_message_bytes(start: bytes) -> int:
     """
     if len(start) < _HEADER_BYTES_MAX or not start.startswith(_WHOLE_MESSAGE):
         return 0
-    field_bytes = {126: 2, 127: 8}.get(start[1] & 0x7F, 0)
-    size = int.from_bytes(start[2 : 2 + field_bytes]) if field_bytes else start[1] & 0x7F
+    # The low 7 bits of the second byte are the length. The values 126 and 127 mean that the
+    # length follows in a field of 2 or 8 bytes instead.
+    short_length = start[1] & 0x7F
+    field_bytes = {126: 2, 127: 8}.get(short_length, 0)
+    size = int.from_bytes(start[2 : 2 + field_bytes]) if field_bytes else short_length
     return _HEADER_BYTES_MIN + field_bytes + size
 
 
@@ -307,7 +311,7 @@ class WebSocketClient(asyncio.Protocol):
         if not status.is_ok:
             self.send(write_stream_error(status))
         if not self._is_closed:
-            self._protocol.send_close(1000)
+            self._protocol.send_close(_NORMAL_CLOSURE)
             self._flush()
         self._socket.close()
 

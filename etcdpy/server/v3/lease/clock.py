@@ -26,9 +26,10 @@ class LeaseClock:
     def __init__(self, backend: Backend, loop: Loop) -> None:
         self._backend = backend
         self._loop = loop
-        self._gap_s = POLL_S + backend.times.election_s  # the longest one that counts
+        # A gap between confirmations counts in full only up to this length.
+        self._gap_s = POLL_S + backend.times.election_s
         self._confirmed_s = loop.time()
-        self._behind_s = 0.0
+        self._behind_s = 0.0  # how far this clock is behind the loop's
 
     def read(self, loop_s: float) -> float:
         """Return the time on this clock, given the current loop time."""

@@ -123,7 +123,8 @@ class LeaderQueries:
     def renew(self, lease_id: int, waiter: ResultReceiver) -> None:
         """Renew a lease. On the leader, all renewals of a loop iteration share a confirmation."""
         if not self._renewals:
-            if self._backend.raft.newest_leader[1] != self._backend.member_id:
+            _, leader_id = self._backend.raft.newest_leader
+            if leader_id != self._backend.member_id:
                 self._forward(lease_id, waiter)
                 return
             self._loop.call_soon(self._renew_all)
@@ -153,9 +154,12 @@ class LeaderQueries:
 
     def check_learner(self, member_id: int, waiter: ResultReceiver) -> None:
         """Ask the leader whether a learner has caught up. The result's `left_s` is 1 if so."""
-        self._begin(Kind.CAUGHT_UP, member_id - (member_id >> 63 << 64), waiter)
+        # The member ID travels in the lease field, which is a signed 64-bit number.
+        signed_id = member_id - ((member_id >> 63) << 64)
+        self._begin(Kind.CAUGHT_UP, signed_id, waiter)
 
     def _check_learner(self, member_id: int, reply: Reply) -> None:
+        # The ID arrives as a signed number, so convert it back to an unsigned one.
         is_caught_up = self._backend.is_caught_up(member_id % (1 << 64))
         reply(TimeLeft(int(is_caught_up), 0))
 
@@ -273,7 +277,7 @@ class LeaderQueries:
     def _poll(self) -> None:
         """Retry lost queries, and fail those that are past their deadline."""
         now_s = self._loop.time()
-        term = self._backend.raft.newest_leader[0]
+        term, _ = self._backend.raft.newest_leader
         for number, query in list(self._queries.items()):
             if query.waiter.done():
                 self._end(number)
@@ -320,7 +324,9 @@ class LeaderQueries:
                 renewals.append((first, reply))
             else:
                 self._serve(kind, first, reply)
-        if renewals:  # they share a confirmation, so as not to use up the limit on pending reads
+        # The renewals share one confirmation, so that they do not use up the limit on pending
+        # reads.
+        if renewals:
             self._confirm(partial(self._serve_renewals, renewals))
 
     def _serve_renewals(self, renewals: list[tuple[int, Reply]], is_confirmed: bool) -> None:
@@ -329,7 +335,8 @@ class LeaderQueries:
 
     def _accept(self, member_id: int, number: int) -> Reply | None:
         """Return the function that replies to a query, or None if a copy is still being served."""
-        key = (member_id, number, self._backend.raft.newest_leader[0])
+        term, _ = self._backend.raft.newest_leader
+        key = (member_id, number, term)
         if key in self._serving:
             return None
         self._serving.add(key)

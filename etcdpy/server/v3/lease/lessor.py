@@ -89,8 +89,10 @@ class Lessor:
         self._full = TimeLeft(0, 0)  # cached renewal reply: most leases have the same TTL
         self._inherited: list[Lease] = []  # from earlier terms, not yet tracked
         self._ends: dict[Lease, float] = {}
+        # Each item is the time of the check, the lease's granted index, its ID and the lease.
         self._queue: list[tuple[float, int, int, Lease]] = []
-        self._former: list[tuple[float, int, int, Lease]] = []  # a queue of mostly revoked leases
+        # An earlier `_queue` of mostly revoked leases. `_move_former` moves the others back.
+        self._former: list[tuple[float, int, int, Lease]] = []
         self._backlog = Backlog()
         self._revoking: dict[Lease, float] = {}  # when to propose it again, in loop time
         self._waiting: dict[Lease, list[Reply]] = {}  # renewals of expired leases
@@ -175,9 +177,12 @@ class Lessor:
             now_s = self._now_s()
             cutoff_s = self._cutoff_s(now_s)
             former = self._move_former()
-            if self._check_queue(now_s, cutoff_s) and not (former and former[0][0] <= cutoff_s):
+            is_queue_checked = self._check_queue(now_s, cutoff_s)
+            is_former_due = bool(former) and former[0][0] <= cutoff_s  # its earliest check time
+            if is_queue_checked and not is_former_due:
                 self._revoke_backlog(now_s, cutoff_s)
-            else:  # the backlog can choose well only among all expired leases
+            else:
+                # The backlog can choose a fair order only once it has all expired leases.
                 self._poll_soon()
 
     def advance(self, time_s: float) -> None:
@@ -197,7 +202,7 @@ class Lessor:
         inherited = self._inherited
         for lease in inherited[-LEASES_PER_SLICE:]:
             if self._kv_machine.store.leases.find(lease.id) is lease:
-                self._end_of(lease)
+                self._end_of(lease)  # starts tracking the lease
         del inherited[-LEASES_PER_SLICE:]
         return bool(inherited)
 
@@ -206,7 +211,8 @@ class Lessor:
 
     def _cutoff_s(self, now_s: float) -> float:
         """Return the time up to which leases count as expired."""
-        return min(now_s, next(iter(self.arrivals.values()), now_s))
+        oldest_arrival_s = next(iter(self.arrivals.values()), now_s)
+        return min(now_s, oldest_arrival_s)
 
     def _has_expired(self, lease: Lease, now_s: float) -> bool:
         end_s = self._end_of(lease)
@@ -225,7 +231,8 @@ class Lessor:
         for reply in self._waiting.pop(lease, ()):
             if self._has_expired(lease, self._now_s()):
                 reply(TimeLeft(0, lease.ttl_s))
-            else:  # the clock has discounted a gap since
+            else:
+                # The clock has discounted a gap meanwhile, so the lease has not expired after all.
                 self.renew(lease.id, reply)
 
     def _tick(self) -> None:
@@ -244,7 +251,8 @@ class Lessor:
         """Move one batch of the former queue's leases, the earliest first, and return the rest."""
         for _ in range(min(LEASES_PER_SLICE, len(self._former))):
             entry = heappop(self._former)
-            if entry[3] in self._ends:
+            _, _, _, lease = entry
+            if lease in self._ends:
                 heappush(self._queue, entry)
         if self._former:
             self._poll_soon()
@@ -282,7 +290,8 @@ class Lessor:
         for end_s, _, _, lease in sorted(due):
             if end_s <= cutoff_s:
                 self._revoke(lease)
-            else:  # the clock has discounted a gap since
+            else:
+                # The clock has discounted a gap meanwhile, so the lease has not expired after all.
                 self._schedule(lease, now_s)
         if leases and not self._revoking:
             self._poll_soon()
@@ -407,7 +416,9 @@ class Lessor:
                 self._count(lease, now_s)
                 continue
             is_proposed = self._revoking.pop(lease, None) is not None
-            metrics.expired_count += self._ends.pop(lease, inf) <= now_s or is_proposed
+            end_s = self._ends.pop(lease, inf)
+            if end_s <= now_s or is_proposed:
+                metrics.expired_count += 1
             self._checkpointed.pop(lease, None)
             for reply in self._waiting.pop(lease, ()):
                 reply(NO_LEASE)

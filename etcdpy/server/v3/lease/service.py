@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import random
 from functools import partial
+from math import ceil
 from typing import Final
 
 from etcdpy.base.errors import EtcdError
@@ -97,7 +98,7 @@ class Grant(Unary):
         context.check_user(call)
         if request.TTL > TTL_MAX_S:
             raise V3Error(LEASE_TTL_TOO_LARGE)
-        ttl_min_s = -int(-ELECTIONS_MIN * context.backend.times.election_s // 1)
+        ttl_min_s = ceil(ELECTIONS_MIN * context.backend.times.election_s)
         grant = LeaseGrant(request.ID or self._draw_id(), max(request.TTL, ttl_min_s))
         if context.check_quota(call, grant):
             context.propose_for(_GrantProposal(context, call, grant), Command(LEASE_GRANT, grant))
@@ -242,7 +243,7 @@ class _Renewals:
         self.call = call
         self._request_count = 0
         self._sent_count = 0
-        self._early: dict[int, bytes] = {}
+        self._early: dict[int, bytes] = {}  # responses that wait for earlier ones, by number
         self._is_finished = False
         self._is_paused = False
         self._rejected_number = 0
@@ -422,6 +423,7 @@ def _check_readable(leases: list[Lease], permissions: UserPermissions) -> Work[N
     count = 0
     for lease in leases:
         keys = list(lease.keys or ())  # a copy: the set may change between steps
+        # The lease itself counts as one more key, so that empty leases also end a step.
         for begin in range(0, len(keys) + 1, KEYS_PER_SLICE):
             part = keys[begin : begin + KEYS_PER_SLICE]
             if not permissions.can_read(part):

@@ -25,10 +25,11 @@ class UnappliedLeases:
         self._raft = raft
         self._scanned_to = 0
         self._indexes: OrderedDict[int, int] = OrderedDict()  # by lease ID, ascending
-        self._grant_indexes: dict[int, int] = {}  # the last grant of each, which may be applied
+        # The index of the last grant of each of those leases. It may be applied already.
+        self._grant_indexes: dict[int, int] = {}
 
     def find(self) -> OrderedDict[int, int]:
-        """Return the index of the last such entry by lease ID.
+        """Return, by lease ID, the index of the last unapplied entry that grants or revokes it.
 
         Call this only on a leader that has applied the first entry of its term.
         """
@@ -36,7 +37,8 @@ class UnappliedLeases:
         indexes = self._indexes
         applied = raft.applied
         while indexes and next(iter(indexes.values())) <= applied:
-            self._grant_indexes.pop(indexes.popitem(last=False)[0], None)
+            lease_id, _ = indexes.popitem(last=False)
+            self._grant_indexes.pop(lease_id, None)
         self._scanned_to = max(self._scanned_to, applied)
         while self._scanned_to < raft.commit:
             for _, index, kind, data in raft.committed_entries(self._scanned_to + 1):

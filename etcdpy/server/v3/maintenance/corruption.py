@@ -82,14 +82,16 @@ async def _fetch_checksum(
     """Return a peer's checksum, or None if it gives no valid response or another process does."""
     dialer = transport.dialer
     url = peer.current_url
-    # The response names no member, and the address may change hands at any time.
+    # The response names no member, and another process may take over the address at any time. So
+    # the peer is identified both before and after the request.
     if await dialer.identify(url, timeout_s) != peer.member_id:
         return None
     target = f"{url}{HASH_PATH}?revision={revision}"
     body = await dialer.client.find(target, timeout_s, _RESPONSE_BYTES_MAX)
     if await dialer.identify(url, timeout_s) != peer.member_id:
         return None
-    # A member that was restored separately has the same IDs. Only a stream checks its store.
+    # A member that was restored separately has the same IDs. Only a peer stream checks which store
+    # it has, so require an active one.
     if peer.active_since_s is None:
         return None
     try:

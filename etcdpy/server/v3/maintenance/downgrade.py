@@ -56,7 +56,9 @@ class Downgrade(Unary):
             raise RpcError(Code.FAILED_PRECONDITION, _NOT_POSSIBLE)
         version = backend.reported.cluster_version(backend.cluster_version)
         major, minor, *_ = map(int, version.split("."))
-        if (int(target[1]), int(target[2])) != (major, minor - 1):
+        target_major = int(target[1])
+        target_minor = int(target[2])
+        if target_major != major or target_minor != minor - 1:
             raise RpcError(Code.INVALID_ARGUMENT, _BAD_TARGET)
         if request.action == rpc_pb2.DowngradeRequest.ENABLE:
             raise RpcError(Code.FAILED_PRECONDITION, _NOT_POSSIBLE)

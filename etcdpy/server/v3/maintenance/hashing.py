@@ -97,7 +97,8 @@ def hash_history(store: Store, revision: int, bumped: int = 0) -> Generator[None
     pinned = store.pin_changes()
     try:
         for part in hashed_entries(store, revision, WorkBudget(), bumped):
-            checksum = yield from _extend(checksum, list(chain.from_iterable(part or ())))
+            keys_and_values = list(chain.from_iterable(part or ()))
+            checksum = yield from _extend(checksum, keys_and_values)
     finally:
         store.unpin(pinned)
     return checksum
@@ -128,7 +129,7 @@ def _hash_keys(context: ServiceContext, call: Call, requested: int) -> _Work:
     store = context.kv_machine.store
     now = store.revision
     compacted = store.compacted
-    if requested == compacted > 0 and not context.backend.reported.has_3_5:
+    if requested > 0 and requested == compacted and not context.backend.reported.has_3_5:
         raise V3Error(COMPACTED)
     checksum = yield from hash_history(store, requested or now, context.backend.bumped_revision)
     response = rpc_pb2.HashKVResponse(hash=checksum, compact_revision=compacted)

@@ -162,9 +162,10 @@ class _SnapshotJob:
         return not self.is_blocked
 
     def find_stall(self) -> Hashable:
-        """Return None unless the call waits for its client; then a measure of the progress."""
+        """Return a value that changes as the client reads, or None if nothing waits for it."""
         call = self._call
-        if call.waiting_bytes and call.window <= 0:  # the connection's other calls do not excuse it
+        # While this call's own window is closed, progress on other calls does not count.
+        if call.waiting_bytes and call.window <= 0:
             return self._sent_count, call.waiting_bytes
         return find_call_stall(call)
 
@@ -208,7 +209,7 @@ class _SnapshotJob:
         _log_step("sending database snapshot to client", layout.size)
         digest = yield from self._send_file(writer.pages_of(buckets, layout), layout.size)
         _log_step("sending database sha256 checksum to client", layout.size)
-        self._send([digest], len(digest), 0)
+        self._send([digest], len(digest), left_bytes=0)
         self._call.finish()
         took_ns = perf_counter_ns() - self._began_ns
         context.kv_machine.metrics.snapshot_saves.observe(took_ns)
@@ -237,7 +238,8 @@ class _SnapshotJob:
         for piece in pieces:
             digest.update(piece)
             rest = memoryview(piece)
-            while rest and len(rest) >= missing_bytes > 0:
+            # Send a message each time the piece has the bytes that the current one still lacks.
+            while 0 < missing_bytes <= len(rest):
                 blob.append(rest[:missing_bytes])
                 rest = rest[missing_bytes:]
                 left_bytes = left_bytes - size

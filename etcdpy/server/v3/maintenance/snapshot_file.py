@@ -58,7 +58,8 @@ def open_v2_bucket(backend: Backend, tree: Tree, *, is_omitted: bool) -> V2Bucke
     if not has_v2_data(tree):
         return None
     revision = backend.kv_machine.store.revision
-    omitted = KEYS_OMITTED if is_omitted and tree.usage.keys else is_omitted
+    are_keys_omitted = is_omitted and tree.usage.keys
+    omitted = KEYS_OMITTED if are_keys_omitted else is_omitted
     info = V2Info(time.time_ns(), backend.raft.applied, revision, omitted)
     return V2Bucket(info, None if is_omitted else FrozenRows(tree))
 

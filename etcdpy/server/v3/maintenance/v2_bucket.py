@@ -82,8 +82,9 @@ class V2Bucket:
         """Yield the entries, with zeros in place of the checksum."""
         yield INFO_KEY, json.dumps(self._info._asdict()).encode()
         try:
-            for number, piece in enumerate(_pieces(self._rows) if self._rows else ()):
-                yield piece_key(number), piece
+            if self._rows:
+                for number, piece in enumerate(_pieces(self._rows)):
+                    yield piece_key(number), piece
         except TooManyChangesError:
             raise RpcError(Code.ABORTED, _TOO_MANY_CHANGES) from None
         yield SUM_KEY, bytes(hashlib.sha256().digest_size)

@@ -103,7 +103,8 @@ class Announcer:
         is_busy = True
         while is_busy and self._loop.time() < deadline_s:
             is_busy = self._is_scheduled or self._unsent_count > 0
-            await sleep(_POLL_S)  # also at the end, for the gateway to pass them on
+            # Sleep after the last check too, so that the gateway can pass the notifications on.
+            await sleep(_POLL_S)
 
     def step(self) -> bool:
         """Visit a few watches of one stream, and return whether more remain."""

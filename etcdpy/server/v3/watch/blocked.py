@@ -102,9 +102,11 @@ class BlockedWatches:
         self.lane = Lane(call.sender.origin.v3_client(call.head.token), call.sender)
         self._scheduler = scheduler
         self._buffered: OrderedDict[BlockedWatch, list[Delivery]] = OrderedDict()
-        self._holders: dict[Delivery, int] = {}  # shared events are held once
+        # How many watches have buffered each delivery. Its memory is counted only once.
+        self._holders: dict[Delivery, int] = {}
         self._awaiting_resume: OrderedDict[BlockedWatch, None] = OrderedDict()
-        # How much is sent from the buffer before they resume. New events must not starve them.
+        # How many buffered bytes are sent before the watches in `_awaiting_resume` resume. Events
+        # that are buffered later do not count, so they cannot starve those watches.
         self._ahead_bytes = 0
         self._is_scheduled = False
         self._delayed_starts: dict[BlockedWatch, None] = {}  # new watches that `gather` has delayed
@@ -153,7 +155,8 @@ class BlockedWatches:
             self._suspend(watch, batch.since)
             return
         self._backlog_of(watch).append(delivery)
-        if self.memory.held_bytes >= HELD_BYTES_MAX:  # its next events would be read in vain
+        # The buffer is now full, so the watch's next events would be read only to be dropped.
+        if self.memory.held_bytes >= HELD_BYTES_MAX:
             self._suspend(watch, batch.until)
 
     def put_back(self, watch: BlockedWatch, rest: Delivery) -> None:
@@ -222,7 +225,8 @@ class BlockedWatches:
                     del self._awaiting_resume[watch]
                     watch.resume()
                 else:
-                    left -= self._send_buffered(watch) - 1
+                    sent_count = self._send_buffered(watch)
+                    left -= sent_count - 1  # the first delivery was counted above
             # an error must not affect the other streams on the scheduler
             except Exception as error:
                 watch.fail_with_error(error)
@@ -234,6 +238,7 @@ class BlockedWatches:
             return False
         if not self._buffered and not self._awaiting_resume:
             return False
+        # Ask about the smallest size that counts against the memory limits.
         return not self.memory.must_wait(UNCOUNTED_BYTES + 1)
 
     def _send_buffered(self, watch: BlockedWatch) -> int:
@@ -278,7 +283,7 @@ def _allocations_of(delivery: Delivery) -> list[Allocation]:
     own_bytes = (
         _DELIVERY_BYTES + len(batch.events) * _EVENT_BYTES + len(batch.watchers) * _WATCHER_BYTES
     )
-    own = Allocation(id(delivery), 0, own_bytes)
+    own = Allocation(id(delivery), 0, own_bytes)  # it contains no events
     return [allocation_of(batch.events, batch.size_bytes), own] if batch.events else [own]
 
 

@@ -79,6 +79,7 @@ class Delivery:
         return self._with_events(events, earlier[0].batch.since)
 
     def _with_events(self, events: list[bytes], since: int) -> "Delivery":
+        # The group only carries the events into an `EventBatch`, so its key does not matter.
         group = WatcherGroup(KeyInterval(b"\0"), 0, since)
         group.events = events
         group.size_bytes = sum(map(len, events))
@@ -132,7 +133,7 @@ class Dispatcher:
         self._mergeable: dict[Watcher, Delivery] = {}
         self._live_bytes = 0  # of the queued deliveries of new events that have not begun
         self._history_bytes = 0  # of the queued deliveries from the history
-        self._history_count = 0  # their watchers
+        self._history_count = 0  # the number of watchers in those deliveries
         self._step_count = 0
         self._metrics = kv_machine.metrics
         self._is_scheduled = False
@@ -177,7 +178,7 @@ class Dispatcher:
                 batch = arrived.popleft()
                 left -= count
                 metrics.waiting_count += count
-                self._notify(Delivery(batch, False), batch.watchers, True)
+                self._notify(Delivery(batch, is_history=False), batch.watchers, is_heavy=True)
             self._is_scheduled = False
         while arrived:
             self._enqueue(arrived.popleft(), is_history=False)
@@ -186,7 +187,8 @@ class Dispatcher:
         if self._pause is not None:
             if len(self.queue) == 1 and not hub.has_unsynced:
                 return
-            self._pause.cancel()  # nothing else waits for a pause
+            # Other work has arrived, which must not wait for the pause to end.
+            self._pause.cancel()
             self._pause = None
         self._is_scheduled = True
         self._dispatch_some(left)
@@ -244,7 +246,7 @@ class Dispatcher:
         except Exception as error:  # an error must not affect the member's other watches
             log.error(
                 "failed to read the history; ending the watch streams that need it",
-                exc_info=not isinstance(error, FatalError),  # that is logged where it is found
+                exc_info=not isinstance(error, FatalError),  # a FatalError is logged elsewhere
             )
             # Clients retry on this code, from the last revision that they have received.
             text = f"etcdserver: failed to read the history: {describe_error(error)}"
@@ -297,7 +299,8 @@ class Dispatcher:
             count = len(watchers)
             chosen.notified_count += count
             left -= count
-            queue.charge(count * (1 + min(batch.size_bytes, MERGED_BYTES_MAX) * _COST_PER_BYTE))
+            cost_per_watcher = 1 + min(batch.size_bytes, MERGED_BYTES_MAX) * _COST_PER_BYTE
+            queue.charge(count * cost_per_watcher)
             is_heavy = queue.is_chosen_heavy()
             is_done = begin + count == len(everyone)
             if is_done:

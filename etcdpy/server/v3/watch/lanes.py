@@ -23,7 +23,8 @@ class Lane:
     def __init__(self, client: Hashable, connection: Hashable) -> None:
         self.client = client
         self.connection = connection
-        self.last_number = 0  # of the newest item for this stream, which may be finished
+        # The number of the newest item for this stream. That item may be finished already.
+        self.last_number = 0
 
 
 class _Entry(Generic[_T]):
@@ -87,7 +88,8 @@ class LaneQueue(Generic[_T]):
     def is_chosen_heavy(self) -> bool:
         """Return whether the chosen item's connection has at least the average load queued."""
         assert self._current is not None
-        return self._loads[self._current.lane.connection] * len(self._loads) >= self._total_load
+        load = self._loads[self._current.lane.connection]
+        return load * len(self._loads) >= self._total_load
 
     def finish(self) -> None:
         """Remove the chosen item."""

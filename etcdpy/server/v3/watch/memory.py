@@ -34,7 +34,7 @@ TOTAL_HELD_BYTES_MAX: Final = 64 * 1024 * 1024
 TOTAL_SENDING_BYTES_MAX: Final = 192 * 1024 * 1024
 CONNECTION_HELD_BYTES_MAX: Final = 32 * 1024 * 1024
 CONNECTION_SENDING_BYTES_MAX: Final = 64 * 1024 * 1024
-#: What it takes to count an allocation that a stream holds. Streams do not share this.
+#: The memory for the bookkeeping of one held allocation. It is counted for each stream.
 _HOLDER_BYTES: Final = 256
 #: While memory is short, a batch is sent in pieces that end with the revision that reaches this
 #: size. It exceeds `PIECE_BYTES`, so a piece is always queued, and the stream resumes after it.
@@ -81,9 +81,10 @@ class _Account:
         """Add a user of an allocation (`step` is 1) or remove one (`step` is -1)."""
         before = self.counts.pop(allocation, 0)
         self.size_bytes += step * self._user_bytes
-        if before + step:
-            self.counts[allocation] = before + step
-        if not before or not before + step:
+        after = before + step
+        if after:
+            self.counts[allocation] = after
+        if not before or not after:  # the first user has come, or the last one has left
             self.size_bytes += step * allocation.size_bytes
 
 
@@ -139,6 +140,7 @@ class WatchMemory:
             holders = [stream for stream in self.users if stream.held_bytes]
             total_bytes = sum(stream.held_bytes for stream in holders)
             for stream in holders:
+                # The streams that hold at least the average drop their events.
                 if stream.held_bytes * len(holders) >= total_bytes:
                     stream.drop_held()
         for stream in list(self.users):
@@ -249,8 +251,11 @@ class StreamMemory:
 
     def _release_down_to(self, waiting_bytes: int) -> None:
         sending = self._sending
-        while sending and self._sending_bytes - sending[0][0].size_bytes >= waiting_bytes:
-            allocation = sending.popleft()[0]
+        while sending:
+            allocation, _ = sending[0]
+            if self._sending_bytes - allocation.size_bytes < waiting_bytes:
+                break  # a part of the oldest response is still queued
+            sending.popleft()
             self._sending_bytes -= allocation.size_bytes
             self._memory.sending.count(self._call.sender, allocation, -1)
         if not sending and not self.held_bytes:
@@ -286,7 +291,8 @@ class StreamMemory:
         call = self._call
         memory = self._memory
         self._release_down_to(call.waiting_bytes)
-        # A client may abandon one stream and go on using the connection, which must not excuse it.
+        # A client may abandon one stream and go on using the connection. So while the stream's
+        # window is closed, only its own progress counts.
         own_progress = (self._sent_count, call.waiting_bytes)
         progress = find_call_stall(call) if call.window > 0 else own_progress
         stalled_s = self._stall.check(progress)

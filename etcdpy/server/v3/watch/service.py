@@ -199,7 +199,8 @@ class WatchStream:
                 self._call, RangeRequest(request.key or b"\0", request.range_end)
             )
         except V3Error as error:
-            if (record := self._call.metrics.on_failure) is not None:  # the stream itself continues
+            # The stream itself continues, so report the rejected watch to the audit log here.
+            if (record := self._call.metrics.on_failure) is not None:
                 message = rpc_pb2.WatchRequest(create_request=request).SerializeToString()
                 record(self._call, error.code, str(error), message)
             self._reject(describe_status(error.code, str(error)))
@@ -284,9 +285,8 @@ class WatchStream:
             self._send_stream_response(revision)
 
     def _schedule_progress(self) -> None:
-        progress_s = self._context.backend.times.progress_s * (
-            1 + PROGRESS_JITTER * random.SystemRandom().random()
-        )
+        jitter = PROGRESS_JITTER * random.SystemRandom().random()
+        progress_s = self._context.backend.times.progress_s * (1 + jitter)
         self._timer = self._loop.call_later(progress_s, self._on_progress_timer)
 
     def _on_progress_timer(self) -> None:
@@ -296,7 +296,8 @@ class WatchStream:
 
     def _send_periodic_progress(self, revision: int) -> None:
         if self._call.waiting_bytes > WAITING_BYTES_MAX:
-            return  # they would pile up for a client that does not read
+            # Progress notifications would pile up for a client that does not read.
+            return
         began_ns = perf_counter_ns()
         for subscription in self._subscriptions.values():
             if subscription.wants_progress:
@@ -317,5 +318,6 @@ class _CloseJob:
     def step(self) -> bool:
         """End one batch of watches, and return whether more remain."""
         for _ in range(min(WATCHES_PER_SLICE, len(self._subscriptions))):
-            self._subscriptions.popitem()[1].end()
+            _, subscription = self._subscriptions.popitem()
+            subscription.end()
         return bool(self._subscriptions)

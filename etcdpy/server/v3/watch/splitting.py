@@ -53,9 +53,10 @@ def _split_revisions(events: list[bytes]) -> Iterator[list[bytes]]:
     while begin < len(events):
         end = bisect_right(offsets, offsets[begin] + room_bytes) - 1
         if end < len(events):
+            # End the part before the first revision that does not fit.
             revision = event_revision(events[end])
             end = bisect_left(events, revision, begin, end, key=event_revision)
-            if end == begin:
+            if end == begin:  # a single revision is too large, and is sent whole
                 end = bisect_right(events, revision, begin, key=event_revision)
         yield events[begin:end]
         begin = end

@@ -144,7 +144,8 @@ class Subscription:
         was_blocked = self._is_buffering or self._blocked_at != 0
         self._blocked_at = since
         self._is_buffering = is_buffering
-        self._metrics.blocked_count += int(is_buffering or since != 0) - int(was_blocked)
+        is_blocked = is_buffering or since != 0
+        self._metrics.blocked_count += int(is_blocked) - int(was_blocked)
 
     # The `BlockedWatch` interface
 
@@ -248,9 +249,8 @@ class Subscription:
         memory = self._blocked.memory
         count = memory.sendable_count(batch.events)
         is_whole = count == len(batch.events)
-        events, revision = (
-            (batch.events, batch.revision) if is_whole else (batch.events[:count], None)
-        )
+        events = batch.events if is_whole else batch.events[:count]
+        revision = batch.revision if is_whole else None
         self._metrics.events_count += count
         if self._usage is not None:
             self._usage.count(sum(map(len, events)))

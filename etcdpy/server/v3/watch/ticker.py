@@ -23,7 +23,9 @@ class Ticker:
         self._loop = loop
         self._interval_s = interval_s
         self._timer: Timer | None = None
-        self._waiters: dict[Waiter, bool] = {}  # whether the next tick is theirs
+        # Each waiter maps to whether the next tick calls it. One that was added in the middle of an
+        # interval skips that tick.
+        self._waiters: dict[Waiter, bool] = {}
 
     def add(self, waiter: Waiter) -> None:
         """Call `waiter` from the first tick on that is a whole interval away."""
