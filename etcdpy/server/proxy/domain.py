@@ -60,7 +60,8 @@ async def discover_endpoints(
         url: records[url] for url, problem in zip(records, problems, strict=True) if not problem
     }
     fields = {"srv_server": domain, "endpoints": [*valid]}
-    reasons = ",".join(dict.fromkeys(filter(None, problems)))
+    distinct_problems = dict.fromkeys(problem for problem in problems if problem)
+    reasons = ",".join(distinct_problems)
     if reasons:
         extra = logs.fields(**fields, error=reasons)
         log.warning("failed to validate discovered endpoints", extra=extra)
@@ -81,7 +82,7 @@ async def _lookup_urls(domain: str, service_name: str) -> dict[str, Record]:
                 records[f"{scheme}://{record.address}"] = record
         except NameLookupError as error:
             errors.append(str(error))
-    if len(errors) == 2:
+    if len(errors) == 2:  # both lookups have failed
         text = f"dns lookup errors: {errors[0]} and {errors[1]}"
         raise StartError(text, is_on_stdout=False)
     return records
@@ -101,12 +102,11 @@ async def _validate(url: str, record: Record, tls: ClientTls) -> str:
                 server_hostname=tls.server_name,
             )
     except OSError as error:
-        is_os_error = error.errno and not isinstance(
-            error, ssl.SSLError
-        )  # TLS codes are not errnos
-        reason = (
-            describe_dial(record.address, error) if is_os_error else describe_handshake_error(error)
-        )
+        # The `errno` of an SSLError is a TLS code, not an error of the operating system.
+        if error.errno and not isinstance(error, ssl.SSLError):
+            reason = describe_dial(record.address, error)
+        else:
+            reason = describe_handshake_error(error)
         return f"{go_quote(url)} failed to dial ({reason})"
     transport.abort()
     return ""

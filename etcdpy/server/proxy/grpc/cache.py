@@ -49,7 +49,8 @@ class Entry:
         self.interval = interval
         self.revision = revision
         self.response: bytes | None = None
-        self.size_bytes = len(cache_key[0] or b"") + len(cache_key[1])
+        token, request = cache_key
+        self.size_bytes = len(token or b"") + len(request)
         self.is_valid = True
         self.cached_at_s = 0.0
 
@@ -77,6 +78,7 @@ class RangeCache:
                 self._drop(entry)
             self.misses_count += 1
             return None
+        # Insert the entry again, which makes it the most recently used.
         del self._cached[cache_key]
         self._cached[cache_key] = entry
         self.hits_count += 1
@@ -138,9 +140,9 @@ class RangeCache:
     def _drop(self, entry: Entry) -> None:
         entry.is_valid = False
         if entry.interval.is_single:
-            same = self._by_key[entry.interval.low]
-            same.remove(entry)
-            if not same:
+            key_entries = self._by_key[entry.interval.low]
+            key_entries.remove(entry)
+            if not key_entries:
                 del self._by_key[entry.interval.low]
         else:
             self._ranges.remove(entry)

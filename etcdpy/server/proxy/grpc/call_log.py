@@ -65,13 +65,15 @@ class _Logged(Method):
         self._path = path
         self._port = port
         self._numbers = numbers
+        # `_target` gives the message types. It is None if the content must not or cannot be logged.
         shown = (target for target in METHODS.values() if not target.path.startswith(_AUTH))
         self._target = next((target for target in shown if target.path == path), None)
 
     def on_message(self, call: Call, message: bytes) -> None:
         """Log a request and relay it."""
         relay = call.state if isinstance(call.state, _Relay) else self._open(call)
-        self._log_message("request", relay, message, self._target and self._target.request)
+        kind = None if self._target is None else self._target.request
+        self._log_message("request", relay, message, kind)
         relay.stream.send(message, is_last=not self.is_stream)
 
     def on_half_close(self, call: Call) -> None:
@@ -101,7 +103,8 @@ class _Logged(Method):
 
     async def _respond(self, call: Call, relay: _Relay) -> None:
         while (message := await relay.stream.receive()) is not None:
-            self._log_message("response", relay, message, self._target and self._target.response)
+            kind = None if self._target is None else self._target.response
+            self._log_message("response", relay, message, kind)
             call.send(message)
             if call.waiting_bytes:
                 relay.is_drained.clear()

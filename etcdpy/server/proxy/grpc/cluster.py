@@ -89,7 +89,7 @@ class Registry:
         metadata = _dump({"name": socket.gethostname()})
         value = _dump({"Op": 0, "Addr": self._address, "Metadata": metadata})
         put = rpc_pb2.PutRequest(key=self._key.encode(), value=value.encode(), lease=lease)
-        message_of(await self._call("KV/Put", put.SerializeToString()))
+        message_of(await self._call("KV/Put", put.SerializeToString()))  # raises if the put failed
         extra = logs.fields(key=self._key, ttl=self._ttl_s)
         log.info("registered new endpoint", extra=extra)
         return lease

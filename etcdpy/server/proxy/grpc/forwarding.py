@@ -18,8 +18,8 @@ from etcdpy.server.v3.async_methods import AsyncMethod, send
 
 #: A member's status codes for a missing token, insufficient permissions and an invalid token.
 AUTH_ERRORS: Final = (Code.INVALID_ARGUMENT, Code.PERMISSION_DENIED, Code.UNAUTHENTICATED)
-#: The event loop's timers count from the start of its iteration, so they can fire early. Go's
-#: client would then repeat a write.
+#: A forwarded call outlasts the client's deadline by this much. The event loop's timers count from
+#: the start of its iteration, so they can fire early, and Go's client would then repeat a write.
 _DEADLINE_MARGIN_S: Final = 0.25
 
 
@@ -73,7 +73,8 @@ def metadata_of(call: Call) -> list[Field]:
         metadata.append((b"token", call.head.token))
     if call.head.requires_leader:
         metadata.append((b"hasleader", b"true"))
-    return metadata + [field for field in call.head.metadata if field[0] == V2_AUTHORIZATION]
+    metadata += [(name, value) for name, value in call.head.metadata if name == V2_AUTHORIZATION]
+    return metadata
 
 
 def message_of(response: CallResult) -> bytes:

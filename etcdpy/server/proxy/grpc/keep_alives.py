@@ -194,7 +194,8 @@ class _SharedStream:
         if status.code != Code.PERMISSION_DENIED or not self._renewals:
             self._fail(error)
             return
-        rejected = self._renewals.pop(next(iter(self._renewals)))
+        oldest_lease = next(iter(self._renewals))
+        rejected = self._renewals.pop(oldest_lease)
         for request in rejected.current + rejected.later:
             request.stream.call.fail_with_error(error)
         # Drop the other renewals of the rejected calls, or each would cost another stream.

@@ -34,8 +34,12 @@ from etcdpy.server.proxy.grpc.members import Cluster
 from etcdpy.server.v3.read_jobs import BACKLOG_BYTES_MAX
 from etcdpy.server.v3.responses import PIECE_BYTES
 
-#: This much of a response may arrive from a member before it needs a claim.
+#: A member may send this many bytes of a response before the proxy claims memory for it.
 FIRST_WINDOW: Final = PIECE_BYTES
+#: A window is reserved for this percentage of the usual response size.
+_WINDOW_PERCENT: Final = 125
+#: The usual response size shrinks to this percentage with each smaller response.
+_DECAY_PERCENT: Final = 99
 
 #: A callback that receives the revision of each response.
 RevisionCallback = Callable[[int], None]
@@ -56,9 +60,9 @@ def kv_methods(
     cluster: Cluster, cache: RangeCache, on_revision: RevisionCallback
 ) -> dict[bytes, Method]:
     """Return the methods that read and write keys, by their paths."""
-    change_all = partial(InvalidatingMethod, lambda _: DeleteRangeRequest(b"\0", NO_END))
+    change_all = partial(InvalidatingMethod, _as_deletion_of_all_keys)
     memory = ResponseMemory(asyncio.get_running_loop())
-    kinds: dict[str, Callable[[Cluster, str, RangeCache, RevisionCallback], Method]] = {
+    factories: dict[str, Callable[[Cluster, str, RangeCache, RevisionCallback], Method]] = {
         "KV/Range": partial(Range, memory),
         "KV/Put": partial(InvalidatingMethod, read_put),
         "KV/DeleteRange": partial(InvalidatingMethod, read_delete_range),
@@ -68,8 +72,16 @@ def kv_methods(
         "Lease/LeaseRevoke": change_all,
         **{f"Auth/{name}": change_all for name in _REVOKING},
     }
-    paths = {f"/etcdserverpb.{name}": kind for name, kind in kinds.items()}
-    return {path.encode(): kind(cluster, path, cache, on_revision) for path, kind in paths.items()}
+    methods: dict[bytes, Method] = {}
+    for name, make_method in factories.items():
+        path = f"/etcdserverpb.{name}"
+        methods[path.encode()] = make_method(cluster, path, cache, on_revision)
+    return methods
+
+
+def _as_deletion_of_all_keys(_message: bytes) -> DeleteRangeRequest:
+    """Treat any request as a deletion of all keys, so that it invalidates the whole cache."""
+    return DeleteRangeRequest(b"\0", NO_END)
 
 
 class _CachingMethod(ForwardedMethod):
@@ -95,17 +107,20 @@ class _Response(TaskHolder):
     def __init__(self, memory: ResponseMemory, call: Call, usual_bytes: int) -> None:
         client = call.sender.origin.v3_client(call.head.token)
         super().__init__(memory, client, call.sender)
-        self._window = Grant(memory, self, client, call.sender)  # for what arrives before `grant`
+        # This second grant covers the bytes that arrive before the response's size is known and
+        # `grant` has been claimed for it.
+        self._window = Grant(memory, self, client, call.sender)
         self._window_bytes = 0
         self._usual_bytes = usual_bytes
-        self._pool = memory.medium  # no read waits for it, so an estimate delays none
+        # The window is only an estimate, so it comes from a pool for which no read waits.
+        self._pool = memory.medium
         self._call = call
         call.producer = self
 
     def reserve_window(self) -> int:
         """Claim a whole window if plenty is free, and otherwise enough for a usual response."""
         pool = self._pool
-        size = min(STREAM_WINDOW, self._usual_bytes * 5 // 4)
+        size = min(STREAM_WINDOW, self._usual_bytes * _WINDOW_PERCENT // 100)
         if pool.used_bytes < pool.bytes_max // 8:
             size = STREAM_WINDOW
         is_claimed = size > FIRST_WINDOW and self._window.try_claim(pool, size)
@@ -132,7 +147,7 @@ class _Response(TaskHolder):
         self.grant.release()
 
     def find_stall(self) -> Hashable:
-        """Return None unless the call waits for its client; then a measure of the progress."""
+        """Return a value that changes as the client reads, or None if nothing waits for it."""
         return find_call_stall(self._call)
 
     def reset(self) -> None:
@@ -165,7 +180,7 @@ class Range(_CachingMethod):
         response = await self._read(call, message, holder)
         size = len(response)
         if size <= STREAM_WINDOW:
-            self._usual_bytes = max(size, self._usual_bytes * 99 // 100)
+            self._usual_bytes = max(size, self._usual_bytes * _DECAY_PERCENT // 100)
         await holder.reserve(size)
         call.reply(response)
         if call.is_over:
@@ -174,8 +189,9 @@ class Range(_CachingMethod):
     async def _read(self, call: Call, message: bytes, room: ResponseRoom) -> bytes:
         """Return the response from the cache, or forward the request and cache the response."""
         request = read_range(message)
-        is_serializable, request.serializable = request.serializable, True
+        is_serializable = request.serializable
         # Responses to linearizable reads are cached too, under the serializable request's key.
+        request.serializable = True
         cache_key = call.head.token, request.encode()
         now_s = asyncio.get_running_loop().time()
         if is_serializable:

@@ -104,7 +104,7 @@ class GrpcProxy(Server):
         reason = await self._health_error()
         if not reason and has_watch and not await self._can_watch():
             reason = "WATCH TIMEOUT"
-        health = {"health": str(not reason).lower(), "reason": reason}
+        health = {"health": "false" if reason else "true", "reason": reason}
         body = json.dumps(health, separators=(",", ":")).encode()
         if reason:
             log.warning("/health error: %s", reason)

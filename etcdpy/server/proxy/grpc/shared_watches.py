@@ -100,10 +100,11 @@ class Watcher:
         """
         events = response.events_for(self.since, self.options)
         size_bytes = sum(map(len, events))
-        # A member reads many such responses at once, and would read them again for a new watch.
-        is_slow = self.call.waiting_bytes > WAITING_BYTES_MAX and not (
-            is_history and size_bytes > PIECE_BYTES and not self.memory.is_short
-        )
+        is_slow = self.call.waiting_bytes > WAITING_BYTES_MAX
+        if is_slow and is_history and size_bytes > PIECE_BYTES:
+            # A member reads many large responses from its history at once, and would read them
+            # again for a new watch. So they are queued for as long as memory is plentiful.
+            is_slow = self.memory.is_short
         if is_slow or self.memory.must_wait(size_bytes):
             self.since = max(self.since, response.first)
             return False
@@ -243,7 +244,7 @@ class SharedWatch:
     async def _begin(self, start_revision: int) -> OpenCall:
         """Open a watch at a member, with the permissions of one of the clients."""
         caller = next(iter(self.watchers)).call
-        metadata = [item for item in metadata_of(caller) if item[0] == b"token"]
+        metadata = [(name, value) for name, value in metadata_of(caller) if name == b"token"]
         stream = await self._owner.cluster.open(WATCH_PATH, metadata=[*metadata, REQUIRE_LEADER])
         key, end = self.keys
         create = rpc_pb2.WatchCreateRequest(
@@ -277,7 +278,7 @@ class SharedWatch:
             self._cursor.advance(response.revision)
             self._send_progress(response)
             self._owner.merge(self.keys)
-            if response.id < 0:
+            if response.id < 0:  # the response to a progress request has no watch ID
                 # The stream's other watches must handle their responses before any later event.
                 await asyncio.sleep(0)
 
@@ -297,11 +298,12 @@ class SharedWatch:
             self.delivering = None
 
     def _send_progress(self, response: ParsedWatchResponse) -> None:
-        if response.id < 0:
+        if response.id < 0:  # the response to a progress request has no watch ID
             self._run_progress_callbacks()
             return
         for watcher in self.watchers:
-            # Each compaction causes one, so they would pile up for a client that does not read.
+            # Each compaction causes a progress notification, so they would pile up for a client
+            # that does not read.
             is_reading = watcher.call.waiting_bytes <= WAITING_BYTES_MAX
             if (
                 watcher.wants_progress
@@ -323,7 +325,7 @@ class SharedWatch:
             watcher.shared = None
             watcher.since = max(watcher.since, self.position + 1)
             if watcher.since < response.compacted:
-                watcher.since = 0
+                watcher.since = 0  # marks the watcher as ended
                 watcher.send(
                     response.header,
                     CANCELED

@@ -8,6 +8,7 @@ Source: spec/v3/watch.md.
 
 import asyncio
 from contextlib import suppress
+from functools import partial
 from typing import Final
 
 from etcdpy.base.go.grpc_codes import Code, describe_status
@@ -106,6 +107,7 @@ class WatchStream:
         self._memory.release_sent()
         for watcher in self._watchers.values():
             if watcher.is_blocked:
+                # Ask about the smallest size that counts against the memory limits.
                 if self._memory.must_wait(UNCOUNTED_BYTES + 1):
                     return
                 self._watches.join(watcher)
@@ -132,7 +134,8 @@ class WatchStream:
                     self._cancel(request.cancel_request.watch_id)
                 elif request.HasField("progress_request"):
                     # A stream without watches gets no response.
-                    self._progress_count += bool(self._shared_watches())
+                    if self._shared_watches():
+                        self._progress_count += 1
                     self._request_progress(PROGRESS_ATTEMPTS_MAX)
         except Exception as error:
             self._call.fail_with_error(error)
@@ -235,7 +238,7 @@ class WatchStream:
                 self._send_progress(attempt_count - 1)
 
         for shared in list(awaited):
-            shared.request_progress(self._call, lambda shared=shared: on_progress(shared))  # type: ignore[misc]
+            shared.request_progress(self._call, partial(on_progress, shared))
 
     def _send_progress(self, attempt_count: int) -> None:
         """Respond with a revision that all watches have reached, and that no event has passed."""
@@ -260,7 +263,7 @@ class WatchStream:
 def _remove_in_slices(watchers: dict[int, Watcher]) -> None:
     """Remove an ended call's watchers in batches, since each may cancel a watch on a member."""
     for _ in range(min(WATCHES_PER_SLICE, len(watchers))):
-        watcher = watchers.popitem()[1]
+        _, watcher = watchers.popitem()
         if watcher.shared is not None:
             watcher.shared.remove(watcher)
     if watchers:

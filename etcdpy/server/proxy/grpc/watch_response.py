@@ -36,13 +36,13 @@ class Event:
         self.is_delete = kind == EVENT_DELETE
         self.key = b""
         self.revision = 0
-        about = Reader(pair, "KeyValue")
-        while about.next() and about.field <= field_numbers.KEY_VALUE_MOD_REVISION:
-            if about.field == field_numbers.KEY_VALUE_KEY:
-                self.key = about.bytes("Key")
+        kv_reader = Reader(pair, "KeyValue")
+        while kv_reader.next() and kv_reader.field <= field_numbers.KEY_VALUE_MOD_REVISION:
+            if kv_reader.field == field_numbers.KEY_VALUE_KEY:
+                self.key = kv_reader.bytes("Key")
             else:
-                # overwrites create_revision, which comes first
-                self.revision = about.number("ModRevision")
+                # This reads create_revision too, which mod_revision then overwrites.
+                self.revision = kv_reader.number("ModRevision")
         self.with_prev_kv = self.without_prev_kv = length_delimited(
             tags.WATCH_RESPONSE_EVENTS, data
         )
@@ -130,7 +130,9 @@ class ParsedWatchResponse:
         return events
 
     def _select(self, since: int, options: int) -> Iterator[bytes]:
-        unwanted = {False: options & NO_PUTS, True: options & NO_DELETES}
+        skips_puts = options & NO_PUTS
+        skips_deletes = options & NO_DELETES
         for event in self.events:
-            if event.revision >= since and not unwanted[event.is_delete]:
+            is_skipped = skips_deletes if event.is_delete else skips_puts
+            if event.revision >= since and not is_skipped:
                 yield event.with_prev_kv if options & WITH_PREV_KV else event.without_prev_kv

@@ -43,8 +43,8 @@ SLOW_REFRESH_S = 30.0
 FAST_REFRESH_S = 1.0
 #: The shortest refresh interval, so that a low setting cannot overload the members.
 REFRESH_S_MIN = 0.1
-#: A wait without an index stays at a hanging member this much longer. Elsewhere it would miss a
-#: change.
+#: A watch without a `waitIndex` stays at a hanging member this much longer than other requests,
+#: because it would miss the changes in between if it started again on another member.
 UNRESUMABLE_WAIT_S_MAX = 30.0
 
 
@@ -63,7 +63,9 @@ class Endpoint:
 
     def __init__(self, url: str) -> None:
         self.url = url
-        self.host = url.partition("://")[2].partition("/")[0].encode("utf-8", "surrogateescape")
+        _, _, host_and_path = url.partition("://")
+        host, _, _ = host_and_path.partition("/")
+        self.host = host.encode("utf-8", "surrogateescape")
         self.failed_until_s = float("-inf")
 
 
@@ -138,11 +140,9 @@ class Members:
         loop = asyncio.get_running_loop()
         can_fail_over = len(endpoints) > 1
         for endpoint in endpoints:
-            timer = (
-                loop.call_later(HEALTH_CHECK_AFTER_S, self._check, endpoint)
-                if can_fail_over
-                else None
-            )
+            timer: asyncio.TimerHandle | None = None
+            if can_fail_over:
+                timer = loop.call_later(HEALTH_CHECK_AFTER_S, self._check, endpoint)
             try:
                 return await send(endpoint)
             except asyncio.CancelledError:

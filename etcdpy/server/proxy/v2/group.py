@@ -179,7 +179,8 @@ class Group:
         if len(self._backfills) >= BACKFILLS_MAX:
             watch.forward_unshared()
             return
-        self._backfill(SharedWatch(watch.position - 1)).take(watch)
+        new_backfill = self._backfill(SharedWatch(watch.position - 1))
+        new_backfill.take(watch)
 
     # The stream
 
@@ -256,7 +257,7 @@ class Group:
         )
         if backfill is None:
             self._accepted = None  # so that a new client is not served from the history alone
-        return any(histories)
+        return any(len(history) > 0 for history in histories)  # the length counts its watchers
 
     # Past events
 

@@ -85,8 +85,14 @@ def target_of(raw: bytes) -> bytes:
         _, _, rest = path.partition(b"//")
         path = b"/" + rest.partition(b"/")[2]
     if not path.isascii() or b"#" in path:
-        path = b"".join(b"%c" % b if b < 0x80 and b != 0x23 else b"%%%02X" % b for b in path)
+        path = b"".join(map(_escape, path))
     return path + mark + query
+
+
+def _escape(byte: int) -> bytes:
+    """Return a byte of a path, percent-encoded if it is `#` or not ASCII."""
+    is_plain = byte < 0x80 and byte != ord("#")
+    return b"%c" % byte if is_plain else b"%%%02X" % byte
 
 
 def is_framed(response: ResponseHead) -> bool:
@@ -109,9 +115,11 @@ def response_head(response: ResponseHead, framing: Framing, date: bytes, cors: b
     tail = b"" if response.find(b"date") is not None else date
     has_length = is_framed(response)
     if framing.is_http10:
-        tail += b"Connection: keep-alive\r\n" if framing.is_keep_alive and has_length else b""
+        if framing.is_keep_alive and has_length:
+            tail += b"Connection: keep-alive\r\n"
     else:
-        tail += b"" if framing.is_keep_alive else b"Connection: close\r\n"
+        if not framing.is_keep_alive:
+            tail += b"Connection: close\r\n"
         if not has_length and not is_bodiless(response, framing):
             tail += b"Transfer-Encoding: chunked\r\n"
     return wire.status_line(response.status, framing.is_http10) + lines + tail + b"\r\n"

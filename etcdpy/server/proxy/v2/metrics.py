@@ -43,7 +43,10 @@ PROXY: tuple[Metric[ProxyServer], ...] = (
     counter(
         "etcd_proxy_handled_total",
         "Counter of requests fully handled (by authoratitave servers)",
-        lambda p: {(k, str(n)): c for (k, n), c in sorted(p.members.stats.handled.items())},
+        lambda p: {
+            (method, str(status)): count
+            for (method, status), count in sorted(p.members.stats.handled.items())
+        },
         "method",
         "code",
     ),
@@ -80,37 +83,37 @@ PROXY: tuple[Metric[ProxyServer], ...] = (
     gauge(
         "etcdpy_proxy_shared_watches",
         "Number of watches that the proxy has open on members and shares among its clients.",
-        _shared(lambda w, _: w.count),
+        _shared(lambda watches, _: watches.count),
     ),
     gauge(
         "etcdpy_proxy_shared_watchers",
         "Number of client watches that are served from a shared watch.",
-        _shared(lambda w, _: w.watchers_count),
+        _shared(lambda watches, _: watches.watchers_count),
     ),
     counter(
         "etcdpy_proxy_shared_joined_total",
         "Total number of client watches that have joined a shared watch.",
-        _shared(lambda _, f: f.shared_joined_count),
+        _shared(lambda _, stats: stats.shared_joined_count),
     ),
     counter(
         "etcdpy_proxy_shared_opened_total",
         "Total number of requests sent to members for shared watches.",
-        _shared(lambda _, f: f.shared_opened_count),
+        _shared(lambda _, stats: stats.shared_opened_count),
     ),
     counter(
         "etcdpy_proxy_shared_events_total",
         "Total number of events that shared watches have received from members.",
-        _shared(lambda _, f: f.shared_events_count),
+        _shared(lambda _, stats: stats.shared_events_count),
     ),
     counter(
         "etcdpy_proxy_shared_told_total",
         "Total number of events sent to clients as soon as a shared watch received them.",
-        _shared(lambda _, f: f.shared_sent_count),
+        _shared(lambda _, stats: stats.shared_sent_count),
     ),
     counter(
         "etcdpy_proxy_shared_cut_total",
         "Total number of client watches that the proxy aborted because they could miss events.",
-        _shared(lambda _, f: f.shared_aborted_count),
+        _shared(lambda _, stats: stats.shared_aborted_count),
     ),
     limit_reached(_limit_reached_counts),
     *PROCESS,

@@ -27,8 +27,9 @@ log = logging.getLogger("etcdpy.proxy.httpproxy")
 
 #: Read-only methods, which are safe to retry.
 _SAFE_METHODS = frozenset(("GET", "HEAD", "OPTIONS"))
-#: A client that has closed its side may have left, and a starting member would apply its write at
-#: any later time. This outlasts the default request timeout, for a client that is still reading.
+#: The request of a client that has closed its side is aborted if it has no response at this age.
+#: The client may have left, and a starting member would apply its write at any later time. The
+#: limit outlasts the default request timeout, in case the client is still reading.
 HALF_CLOSED_S_MAX = 8
 
 
@@ -199,7 +200,8 @@ class Relay:
         if body is not None and not is_whole:
             self._is_body_sent = True
             await self._send_rest(connection, body)
-        self._report_client_eof()  # it may have come before the request was sent
+        # The client may have closed its side before the request was sent.
+        self._report_client_eof()
         return await connection.head()
 
     async def _send_rest(self, connection: UpstreamConnection, body: Body) -> None:

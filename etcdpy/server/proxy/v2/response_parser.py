@@ -80,7 +80,8 @@ class ResponseParser:
     def _next_head(self) -> ResponseHead | None:
         while True:
             end = head_end_offset(self._data)
-            if (len(self._data) if end < 0 else end) > HEAD_BYTES_MAX:
+            head_bytes = len(self._data) if end < 0 else end
+            if head_bytes > HEAD_BYTES_MAX:
                 raise BadResponseError("the response headers are too long")
             if end < 0:
                 return None
@@ -88,7 +89,7 @@ class ResponseParser:
             self._data = self._data[end:]
             line, _, rest = block.partition(b"\n")
             status, is_http10 = _read_status_line(line.removesuffix(b"\r"))
-            if status >= 200:
+            if status >= 200:  # informational responses are skipped
                 break
         try:
             fields = tuple(split_fields(rest))
@@ -107,7 +108,7 @@ class ResponseParser:
             self._chunks = ChunkReader()
         elif self._remaining_bytes == 0:
             self.is_done = True
-        options = [v.lower() for n, v in fields if n.lower() == b"connection"]
+        options = [value.lower() for name, value in fields if name.lower() == b"connection"]
         is_closing = any(b"close" in option for option in options)
         is_keep_alive = not is_http10 and not is_closing and self._remaining_bytes != _UNTIL_CLOSED
         return ResponseHead(status, fields, is_keep_alive)
@@ -161,6 +162,7 @@ def _body_size(fields: tuple[tuple[bytes, bytes], ...]) -> int:
     if not lengths:
         return _UNTIL_CLOSED
     digits = lengths.pop()
+    # Any value that is left in `lengths` contradicts this one.
     if lengths or not digits.isdigit() or len(digits) > _LENGTH_DIGITS_MAX:
         raise BadResponseError("bad Content-Length")
     return int(digits)

@@ -145,7 +145,7 @@ class SharedWatch:
         return len(leaving)
 
     def _send_to_all(self, event: EncodedEvent) -> int:
-        # a notified watcher may rejoin during the loop
+        # Take the watchers out first, because a notified watcher may rejoin during the loop.
         watchers, self._watchers = self._watchers, {}
         staying: dict[Watcher, None] = {}
         sent_count = 0
@@ -182,14 +182,14 @@ class SharedWatch:
 
     def _trim(self) -> None:
         """Discard the oldest events until the history is within its limits."""
-        gone = max(0, len(self._events) - EVENTS_MAX)
-        size = self._bytes - sum(len(event.chunk) for event in self._events[:gone])
+        discard_count = max(0, len(self._events) - EVENTS_MAX)
+        size = self._bytes - sum(len(event.chunk) for event in self._events[:discard_count])
         while size > HISTORY_BYTES_MAX:
-            size -= len(self._events[gone].chunk)
-            gone += 1
-        if gone:
-            self.low = self._indexes[gone - 1] + 1
-            del self._indexes[:gone], self._events[:gone]
+            size -= len(self._events[discard_count].chunk)
+            discard_count += 1
+        if discard_count:
+            self.low = self._indexes[discard_count - 1] + 1
+            del self._indexes[:discard_count], self._events[:discard_count]
             self._bytes = size
 
 

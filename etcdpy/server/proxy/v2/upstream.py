@@ -150,7 +150,9 @@ class UpstreamConnection(asyncio.Protocol):
     def deliver_to(self, sink: BodySink) -> None:
         """Stream the whole response body to `sink`, starting with the part already buffered."""
         assert self._sink is None
-        held, self._buffered, self._buffered_bytes = self._buffered, [], 0
+        held = self._buffered
+        self._buffered = []
+        self._buffered_bytes = 0
         self._sink = sink
         self.resume()
         for part in held:
@@ -354,7 +356,8 @@ class Upstream:
         """Raises: OSError, ValueError."""
         parts = urlsplit(url)
         context = self._tls.context() if parts.scheme in TLS_SCHEMES else None
-        host = (parts.hostname or "").replace("%25", "%", 1)  # before an IPv6 zone
+        # A URL escapes the "%" that precedes an IPv6 zone.
+        host = (parts.hostname or "").replace("%25", "%", 1)
         name = without_zone(host) if context is not None else None
         loop = asyncio.get_running_loop()
         connection = UpstreamConnection(self._timeouts, self._lost)

@@ -40,9 +40,12 @@ class WatchKey(NamedTuple):
     def outgoing(self, *, wait_index: int = 0, is_stream: bool = False) -> UpstreamRequest:
         """Build the request to send to a member."""
         query = "wait=true"
-        query += "&recursive=true" if self.is_recursive else ""
-        query += f"&waitIndex={wait_index}" if wait_index else ""
-        query += "&stream=true" if is_stream else ""
+        if self.is_recursive:
+            query += "&recursive=true"
+        if wait_index:
+            query += f"&waitIndex={wait_index}"
+        if is_stream:
+            query += "&stream=true"
         target = f"{quote_from_bytes(self.path)}?{query}"
         lines = b""
         if self.authorization:
@@ -62,14 +65,17 @@ class WatchKey(NamedTuple):
         path = self.path.removeprefix(PREFIX).rstrip(b"/")
         if key.startswith(path + b"/"):
             return b"/_" in key[len(path) :]
-        return path.startswith(key) and not (path + b"/").startswith(key + b"/")
+        is_path_or_ancestor = (path + b"/").startswith(key + b"/")
+        return path.startswith(key) and not is_path_or_ancestor
 
 
 class WatchRejectedError(Exception):
     """A member rejected a watch. `response` has a Content-Length only if `body` is whole."""
 
     def __init__(self, response: ResponseHead, body: bytes, *, is_whole: bool) -> None:
-        fields = [(n, v) for n, v in response.fields if n.lower() != b"content-length"]
+        fields = [
+            (name, value) for name, value in response.fields if name.lower() != b"content-length"
+        ]
         if is_whole:
             fields.append((b"Content-Length", b"%d" % len(body)))
         self.response = response._replace(fields=tuple(fields))
