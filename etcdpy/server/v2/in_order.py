@@ -75,14 +75,14 @@ class InOrderWrite:
             for index in range(tree.index + 1, tree.index + 1 + _SKIPPED_COUNT_MAX):
                 if tree.find_node(below(command.path) + b"%020d" % index) is None:
                     break
-                self._proposer.propose(NUMBER, skip, encode(skip), _Unwanted())
+                self._proposer.propose(NUMBER, skip, encode(skip), _DiscardingReceiver())
             self._proposer.propose(NUMBER, command, encode(command), self, self._request)
         except EtcdError as error:
             if not self.done():
                 self._outcome.set_exception(error)
 
 
-class _Unwanted:
+class _DiscardingReceiver:
     """A `ResultReceiver` that discards the result."""
 
     def done(self) -> bool:
