@@ -36,7 +36,8 @@ class AccessCheck:
         #: None until there is a result, and while the member ships.
         self.is_accessible: bool | None = None
         self.is_behind = False  # whether the target lacked entries that should have arrived
-        self.applied = deque([0], ARRIVAL_S)  # the owner adds the applied index once a second
+        #: The owner appends the applied index once a second, so the first is up to `ARRIVAL_S` old.
+        self.applied = deque([0], maxlen=ARRIVAL_S)
         self._archive = archive
         self._find_timeline = find_timeline
         self._prunes = prunes
@@ -94,14 +95,16 @@ class AccessCheck:
         archive = self._archive
         target = self._archive.target
         if checkpoints := archive.list_checkpoints(timeline):
-            with suppress(DamagedObjectError, MissingObjectError):  # all members would meet these
+            # A damaged or missing object says nothing about this member's access.
+            with suppress(DamagedObjectError, MissingObjectError):
                 archive.get_checkpoint(checkpoints[-1])
         elif not target.has_objects(f"{timeline}/{objects.CHUNKS}"):
             raise BackupError(
                 f"{target.url} lacks the cluster's timeline {timeline}: check that all members have"
                 " the same --backup-url, and that a directory is shared and mounted"
             )
-        if self._needs_write:  # only now, so that a bare mount point stays empty
+        # Write only after the timeline has been found, so that a bare mount point stays empty.
+        if self._needs_write:
             name = f"{timeline}/{self._name}"
             target.put(name, b"This object tests write access, and can be removed.\n")
             if self._prunes:

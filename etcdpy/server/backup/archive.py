@@ -119,7 +119,9 @@ class Archive:
 
     def _unseal(self, name: str, data: bytes) -> bytes:
         content = envelope.unseal(self.key, name, data)
-        if not self.digest(content).startswith(name.replace("/", "-").rpartition("-")[2]):
+        # The name ends with the digest or its beginning, after a hyphen or a slash.
+        _, _, named_digest = name.replace("/", "-").rpartition("-")
+        if not self.digest(content).startswith(named_digest):
             raise ValueError("its content does not match the digest in its name")
         return content
 

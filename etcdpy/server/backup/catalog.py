@@ -43,7 +43,8 @@ class Catalog:
         """
         ends = [(info.log_index, info.time_ms) for info in self.checkpoints]
         ends += [(info.last, info.time_ms) for info in self.segments]
-        return max(ends, default=(0, 0))[1]
+        _, time_ms = max(ends, default=(0, 0))
+        return time_ms
 
     def _all(self) -> list[CheckpointInfo | SegmentInfo]:
         return [*self.checkpoints, *self.segments]

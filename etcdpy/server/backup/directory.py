@@ -21,7 +21,7 @@ from etcdpy.base.system.fstab import explain_unmounted_share
 from etcdpy.server.backup.target import BackupError, Listed, MissingObjectError
 
 _PARTIAL_SUFFIX: Final = ".partial"
-#: Other tools, such as rclone, use the suffix too.
+#: Matches only our own partial files. Other tools, such as rclone, use the same suffix.
 _PARTIAL_NAME: Final = re.compile(r"\.[0-9a-f]{16}\.partial")
 #: A partial file of this age was left by a writer that has crashed.
 ABANDONED_S: Final = 24 * 3600
@@ -47,7 +47,8 @@ class DirectoryTarget:
 
     def __init__(self, path: str) -> None:
         self.url = os.path.abspath(path)
-        self._mount_point = ""  # of the file system that was used last
+        #: The mount point of the file system that was used last, or "" before the first use.
+        self._mount_point = ""
 
     def put(self, name: str, data: bytes) -> None:
         """Write a file under a temporary name, and rename it once it is durable."""
@@ -75,7 +76,8 @@ class DirectoryTarget:
             prefix = f"{folder}/"
             for base in _names_in(path):
                 name = prefix + base
-                if name > after and not (before and name >= before) and not base.startswith("."):
+                is_in_range = name > after and (not before or name < before)
+                if is_in_range and not base.startswith("."):
                     heappush(heap, base)
             while heap:
                 base = heappop(heap)
@@ -161,7 +163,10 @@ def _names_in(folder: str) -> list[str]:
 
 
 def _may_be_folder(path: str) -> bool:
-    """If that is unknown, return True, so that a caller who needs the folder gets the error."""
+    """Return whether `path` is a folder.
+
+    An unreadable path counts as one, so that a caller who needs the folder gets the error.
+    """
     try:
         return stat.S_ISDIR(os.stat(path).st_mode)
     except OSError as error:
@@ -222,7 +227,8 @@ def _replace_in_steps(partial: str, path: str) -> None:
     except OSError:
         os.rename(aside, path)
         raise
-    with suppress(OSError):  # it is then removed as an abandoned file
+    # If this fails, the old file is removed later as an abandoned one.
+    with suppress(OSError):
         os.unlink(aside)
 
 

@@ -50,7 +50,7 @@ class Key:
     """The keys that are derived from a key file. `id` may be shown."""
 
     def __init__(self, secret: bytes) -> None:
-        derived = HKDF(SHA256(), 72, salt=None, info=b"etcdpy backup").derive(secret)
+        derived = HKDF(SHA256(), length=72, salt=None, info=b"etcdpy backup").derive(secret)
         self.cipher = AESGCM(derived[:32])
         self.naming_key = derived[32:64]
         self.id = derived[64:]
@@ -95,8 +95,8 @@ def seal(key: Key | None, name: str, content: bytes) -> bytes:
     sample = content[:_SAMPLE_BYTES]
     body = content
     flags = 0
-    if len(zlib.compress(sample, 1)) < 0.8 * len(sample):
-        body = zlib.compress(content, 1)
+    if len(zlib.compress(sample, level=1)) < 0.8 * len(sample):
+        body = zlib.compress(content, level=1)
         flags = _COMPRESSED
     if key is None:
         header = _HEADER.pack(_MAGIC, VERSION, flags, b"", b"")
@@ -104,7 +104,9 @@ def seal(key: Key | None, name: str, content: bytes) -> bytes:
         nonce = os.urandom(12)
         header = _HEADER.pack(_MAGIC, VERSION, flags | _ENCRYPTED, key.id, nonce)
         body = key.cipher.encrypt(nonce, body, header + name.encode())
-    crc = zlib.crc32(body, zlib.crc32(header, zlib.crc32(name.encode())))
+    crc = zlib.crc32(name.encode())
+    crc = zlib.crc32(header, crc)
+    crc = zlib.crc32(body, crc)
     return b"".join((header, body, crc.to_bytes(_CRC_BYTES)))
 
 
@@ -116,7 +118,10 @@ def key_id_of(name: str, data: bytes) -> bytes:
     if len(data) < _HEADER.size + _CRC_BYTES or not data.startswith(_MAGIC):
         raise ValueError(f"it has no valid header at offset 0 ({len(data)} bytes in all)")
     end = len(data) - _CRC_BYTES
-    if zlib.crc32(memoryview(data)[:end], zlib.crc32(name.encode())) != int.from_bytes(data[end:]):
+    name_crc = zlib.crc32(name.encode())
+    actual_crc = zlib.crc32(memoryview(data)[:end], name_crc)
+    stored_crc = int.from_bytes(data[end:])
+    if actual_crc != stored_crc:
         raise ValueError(f"the checksum at offset {end} does not match the content and the name")
     _, version, flags, key_id, _ = _HEADER.unpack_from(data)
     if version != VERSION:
@@ -148,7 +153,8 @@ def _check_key(key: Key | None, needed: bytes) -> None:
     if key is None:
         if needed:
             raise WrongKeyError(f"it is encrypted with key {needed.hex()}: pass --backup-key-file")
-    elif not needed:  # accepting it would let anyone who can write to the target forge data
+    elif not needed:
+        # Accepting an unencrypted object would let anyone who can write to the target forge data.
         raise WrongKeyError("it is not encrypted: omit --backup-key-file if you expect that")
     elif needed != key.id:
         raise WrongKeyError(

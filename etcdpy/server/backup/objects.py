@@ -122,7 +122,7 @@ def decode_segment(content: bytes, info: SegmentInfo) -> Segment:
         raise ValueError(f"it ends at entry {info.first + len(rows) - 1}, not at {info.last}")
     if not all(_has_types(mark, (int, int)) for mark in marks) or list(marks) != sorted(marks):
         raise ValueError("its time marks are malformed")
-    if marks[-1:] != ((info.time_ms, info.last),) or revision != info.revision:
+    if not marks or marks[-1] != (info.time_ms, info.last) or revision != info.revision:
         raise ValueError("its time or revision differs from that in its name")
     return Segment(revision, marks, make_entries(rows))
 
@@ -215,7 +215,7 @@ def decode_checkpoint(content: bytes, info: CheckpointInfo) -> Checkpoint:
     """Decode a checkpoint, and check it against its name. Raises: ValueError."""
     fields = _unpack(content, (int, int, int, bytes, tuple, tuple))
     index, revision, time_ms, store_id, snapshot, rows = fields
-    if (index, revision, time_ms) != info[:3]:
+    if (index, revision, time_ms) != (info.log_index, info.revision, info.time_ms):
         raise ValueError("its index, revision or time differs from that in its name")
     versions = [_stored_file(row) for row in rows]
     for file in versions:
@@ -228,8 +228,9 @@ def _stored_file(row: Any) -> StoredFile:
     if not _has_types(row, (str, int, tuple)):
         raise ValueError("the description of a file is malformed")
     file = StoredFile(*row)
-    is_complete = len(file.chunks) == -(-file.size_bytes // CHUNK_BYTES)
-    if not is_complete or not all(type(d) is str and _CHUNK_ID.fullmatch(d) for d in file.chunks):
+    chunk_count = (file.size_bytes + CHUNK_BYTES - 1) // CHUNK_BYTES
+    has_valid_ids = all(type(chunk) is str and _CHUNK_ID.fullmatch(chunk) for chunk in file.chunks)
+    if len(file.chunks) != chunk_count or not has_valid_ids:
         raise ValueError(f"the list of the chunks of {go_value(file.name)} is malformed")
     return file
 

@@ -92,7 +92,8 @@ class S3Target:
                 break
         while heap:
             listed = heappop(heap)
-            if not heap or heap[0].name != listed.name:  # such a server can also repeat a name
+            # A server that lists by age can also repeat a name.
+            if not heap or heap[0].name != listed.name:
                 yield listed
 
     def has_objects(self, folder: str) -> bool:
@@ -159,7 +160,8 @@ class S3Target:
         start: dict[str, str] = {}
         while True:
             previous, start = start, _start_after(page)
-            if "IsTruncated" not in page or (page["IsTruncated"] and start in ({}, previous)):
+            can_advance = bool(start) and start != previous
+            if "IsTruncated" not in page or (page["IsTruncated"] and not can_advance):
                 raise BackupError(f"cannot list {self.url}/{folder}: the listing is incomplete")
             yield page
             if not page["IsTruncated"]:
@@ -284,7 +286,7 @@ def _create_session() -> Any:
 
 
 def _parse_timestamp(value: Any) -> Any:
-    """Like boto3's parser, which would take most of the time of a listing."""
+    """Parse a timestamp faster than boto3, whose parser would take most of a listing's time."""
     if isinstance(value, str) and value.endswith("Z"):
         with suppress(ValueError):
             return datetime.fromisoformat(value)

@@ -91,7 +91,8 @@ def describe(error: Exception, endpoint: str) -> str:
     reasons = [
         reason_of(cause) for cause in _causes(error) if isinstance(cause, OSError) and cause.errno
     ]
-    return ": ".join([text.format(server=server), *reasons[-1:]])
+    description = text.format(server=server)
+    return f"{description}: {reasons[-1]}" if reasons else description
 
 
 def describe_response(response: Mapping[str, str]) -> str:

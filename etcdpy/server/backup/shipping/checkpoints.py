@@ -52,12 +52,17 @@ class Checkpointer:
         self._context = context
         self._progress = progress
         self._uploader = Uploader(context, progress)
-        self._newest: Checkpoint | None = None  # the one whose chunks the uploader reuses
-        self._newest_s = 0.0  # its time, by the monotonic clock
+        #: The checkpoint whose chunks the uploader reuses, and its time by the monotonic clock.
+        self._newest: Checkpoint | None = None
+        self._newest_s = 0.0
         self.is_uploading = False
-        self._newest_index = 0  # of any checkpoint on the target
-        self._index_min = 0  # of the checkpoint that is due; kept, so a retry needs no new snapshot
-        self._renewal_s = 0.0  # from then on, damage in the member's files leads to a new snapshot
+        #: The index of the newest checkpoint on the target, even if that is unusable.
+        self._newest_index = 0
+        #: The lowest index for the checkpoint that is due, or 0 until `take` has chosen it. It is
+        #: kept after a failure, so that a retry needs no new snapshot.
+        self._index_min = 0
+        #: The loop time from which damage in the member's files leads to a new snapshot.
+        self._renewal_s = 0.0
 
     def abort(self) -> None:
         """End the upload in progress, and release the files that it holds."""
@@ -212,4 +217,6 @@ class Checkpointer:
 
 
 def _mark_of(checkpoint: Checkpoint | None) -> Mark | None:
-    return None if checkpoint is None else Mark(*checkpoint[:3])
+    if checkpoint is None:
+        return None
+    return Mark(checkpoint.log_index, checkpoint.revision, checkpoint.time_ms)

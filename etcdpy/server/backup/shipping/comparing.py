@@ -56,12 +56,13 @@ def _explain_failure(problem: str) -> tuple[str, ...]:
 def _find_later_end(archive: Archive, timeline: str, term: int, index: int) -> Mark | None:
     """Return the timeline's end if a log that ends at `index` lacks it. Raises: BackupError."""
     url = archive.target.url
-    # The cluster may have begun it while this member was down, or it may be another cluster's.
+    # A newer timeline may have begun while this member was down, or belong to another cluster.
     if (newest := max(archive.list_timelines(), default="")) > timeline:
         raise BackupError(f"{url} has the newer timeline {newest}, which this member does not know")
     if not timeline or not (checkpoints := archive.list_checkpoints(timeline)):
         raise BackupError(f"{url} has no checkpoint of this cluster; check that it is mounted")
-    end = Mark(*checkpoints[-1][:3])
+    checkpoint = checkpoints[-1]
+    end = Mark(checkpoint.log_index, checkpoint.revision, checkpoint.time_ms)
     is_ahead = end.log_index > index
     if segment := find_tip(archive, timeline, max(index, end.log_index)).segment:
         # The term counts first, because a deposed leader's log can be longer and still lack writes.

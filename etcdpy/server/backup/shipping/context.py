@@ -42,8 +42,9 @@ class Context:
         self.log_worker = Worker("backup-log")
         self.checkpoint_worker = Worker("backup-checkpoint")
         self.verify_worker = Worker("backup-verify")
-        self._captures: dict[int, Mark] = {}  # of the newest snapshot and those begun after it
-        # The difference between the two clocks.
+        #: The marks of the newest snapshot and of the last one begun after it, by log index.
+        self._captures: dict[int, Mark] = {}
+        #: How far the wall clock is ahead of the monotonic clock.
         self._offset_ms = (replica.clock.now_ns() - steady_ns()) // NS_PER_MS
 
     def now_ms(self) -> int:
@@ -56,7 +57,8 @@ class Context:
         now_ns = self.replica.clock.now_ns()
         after_ns = steady_ns()
         step_ms = (now_ns - before_ns) // NS_PER_MS - self._offset_ms
-        if abs(step_ms) > STEP_MIN_MS + (after_ns - before_ns) // NS_PER_MS:
+        uncertainty_ms = (after_ns - before_ns) // NS_PER_MS
+        if abs(step_ms) > STEP_MIN_MS + uncertainty_ms:
             self._offset_ms += step_ms
             self.marks.shift(step_ms)
             self._captures = {at: mark.shifted(step_ms) for at, mark in self._captures.items()}
@@ -80,7 +82,8 @@ class Context:
 
     def limit_interval_s(self, interval_s: float) -> float:
         """Return an interval, shortened as needed to fit the retention period."""
-        return min(interval_s, self.retention_s * RETENTION_SHARE or interval_s)
+        limit_s = self.retention_s * RETENTION_SHARE  # 0 if everything is kept
+        return min(interval_s, limit_s) if limit_s else interval_s
 
     def note_damage(self, problem: str) -> None:
         """Count and log that the target has lost something."""

@@ -15,11 +15,16 @@ class Inspection(NamedTuple):
     """The newest checkpoint of a timeline, and the log after it."""
 
     chunks: Set[str]  # the IDs of the timeline's chunks, without those known to be damaged
-    newest_index: int = 0  # of any checkpoint, even an unusable one
-    checkpoint: Checkpoint | None = None  # the newest, if it can be read; it may lack chunks
-    segments: Sequence[SegmentInfo] = ()  # those that lead on from it
-    missing_index: int = 0  # of the last entry after it that no segment has, 0 if there is none
-    last_index: int = 0  # of any object, even beyond the log that was asked for
+    #: The log index of the newest checkpoint, even an unusable one, or 0 if there is none.
+    newest_index: int = 0
+    #: The newest checkpoint, if it can be read. It may lack chunks.
+    checkpoint: Checkpoint | None = None
+    #: The segments that continue the log after that checkpoint.
+    segments: Sequence[SegmentInfo] = ()
+    #: The index of the last entry after the checkpoint that no segment has, or 0 if there is none.
+    missing_index: int = 0
+    #: The highest log index in any object, even beyond the log that was asked for.
+    last_index: int = 0
 
     @property
     def usable(self) -> Checkpoint | None:

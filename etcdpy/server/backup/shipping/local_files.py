@@ -49,10 +49,11 @@ class VersionReader:
         """Make a damaged record intact on disk, from which it is uploaded. Raises: FatalError."""
         name = versions_name(record.number)
         recover = self._directory.recover
-        if recover is None or record.encode(recover(record)) != self.read(
-            name, record.offset, record.size
-        ):
-            raise self.report_damage(name, damaged_record(record.offset))
+        if recover is not None:
+            intact = record.encode(recover(record))
+            if intact == self.read(name, record.offset, record.size):
+                return
+        raise self.report_damage(name, damaged_record(record.offset))
 
     def wait(self) -> None:
         """Do nothing, because `read` blocks."""
@@ -94,7 +95,8 @@ def verify_file(reader: VersionReader, state: FileState, skipped: Sizes) -> Size
             data = reader.read(name, offset, end.versions - offset)
             began_s = thread_time()
             for record in find_damaged(state.number, offset, data, table):
-                if not dead[first + table.serials.index(record.serial)]:
+                position = first + table.serials.index(record.serial)
+                if not dead[position]:
                     reader.repair(record)
             time.sleep(PAUSE_FACTOR * (thread_time() - began_s))
         first += count

@@ -52,10 +52,11 @@ class Marks:
 
     def drop_before(self, index: int) -> None:
         """Forget the marks before `index`, except the newest of all."""
-        del self._marks[: min(bisect_left(self._marks, index, key=_index_of), len(self._marks) - 1)]
+        earlier_count = bisect_left(self._marks, index, key=_index_of)
+        del self._marks[: min(earlier_count, len(self._marks) - 1)]
 
     def time_of(self, index: int) -> int:
-        """Return a time by which the entry at `index`, at most that of `last`, was applied."""
+        """Return a time by which an entry was applied. `index` must not exceed that of `last`."""
         return self._marks[bisect_left(self._marks, index, key=_index_of)].time_ms
 
     def index_at(self, time_ms: int) -> int:
@@ -70,7 +71,8 @@ class Marks:
 
     def of_segment(self, first: int, last: int) -> list[tuple[int, int]]:
         """Return the times and indexes for a segment. They ascend even if the clock went back."""
-        begin, end = (bisect_left(self._marks, at, key=_index_of) for at in (first, last))
+        begin = bisect_left(self._marks, first, key=_index_of)
+        end = bisect_left(self._marks, last, key=_index_of)
         marks = self._marks[begin : end + 1]
         times = accumulate((mark.time_ms for mark in marks), max)
         return [(at, min(mark.log_index, last)) for at, mark in zip(times, marks, strict=True)]

@@ -58,8 +58,10 @@ class Progress:
         self.set_checkpoint(None)
 
     def _update(self) -> None:
-        if self.checkpoint is not None:
-            is_joined = not self.needs_checkpoint
-            self.restorable = max(
-                self.checkpoint, self.log_end if is_joined else self.restorable or self.checkpoint
-            )
+        if self.checkpoint is None:
+            return
+        if self.needs_checkpoint:
+            # A gap separates the end of the log from the checkpoint.
+            self.restorable = max(self.checkpoint, self.restorable or self.checkpoint)
+        else:
+            self.restorable = max(self.checkpoint, self.log_end)

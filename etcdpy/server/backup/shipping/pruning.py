@@ -39,7 +39,8 @@ class Pruner:
         recorded = filter(is_timeline_id, find_lineage(context.replica.tree))
         lineage = [timeline for timeline in recorded if timeline != self._timeline]
         lineage.append(self._timeline)
-        for timeline, successor in zip(lineage, [*lineage[1:], ""], strict=True):
+        successors = [*lineage[1:], ""]  # the cluster's own timeline has none
+        for timeline, successor in zip(lineage, successors, strict=True):
             try:
                 if not successor or not await self._has_run_on(timeline, successor):
                     await self._prune(timeline, cutoff_ms, now_ms)

@@ -78,11 +78,14 @@ async def resume(context: Context, term: int) -> Progress:
                     f"timeline {timeline} has no checkpoint; uploading one. Check that the target"
                     " is mounted, and that it is the same for all members"
                 )
-                if timeline < objects.new_timeline_id(context.now_ms() - _YOUNG_MS, b""):
+                # IDs begin with their time, so they sort by age.
+                oldest_young_id = objects.new_timeline_id(context.now_ms() - _YOUNG_MS, b"")
+                if timeline < oldest_young_id:
                     context.counters.wipe = running_loop().time(), progress.log_end.log_index
             return progress
         log.warning("cannot continue backup timeline %s, because %s", timeline, conflict)
-    return _progress_at(context, await _begin_timeline(context, term), Tip(None, None))
+    new_timeline = await _begin_timeline(context, term)
+    return _progress_at(context, new_timeline, Tip(segment=None, checkpoint=None))
 
 
 async def _warn_of_earlier_cluster(context: Context) -> None:
@@ -226,7 +229,9 @@ def _marks_of(tip: Tip) -> tuple[Mark | None, Mark | None]:
     segment, checkpoint = tip
     return (
         None if segment is None else Mark(segment.last, segment.revision, segment.time_ms),
-        None if checkpoint is None else Mark(*checkpoint[:3]),
+        None
+        if checkpoint is None
+        else Mark(checkpoint.log_index, checkpoint.revision, checkpoint.time_ms),
     )
 
 

@@ -10,7 +10,6 @@ whose deletions or uploads arrive late therefore harms nothing that is kept.
 """
 
 from collections import deque
-from itertools import takewhile
 from typing import NamedTuple
 
 from etcdpy.server.backup import objects
@@ -30,16 +29,21 @@ class Horizon:
     def __init__(self, retention_ms: int, wall_ms: int, steady_ms: int) -> None:
         """`wall_ms` must come from another source than the present clock, such as the backup."""
         self._retention_ms = retention_ms
-        self._readings = deque([(wall_ms, steady_ms)])  # only the first is a period old
+        #: Readings of both clocks, oldest first. Only the first may be a retention period old.
+        self._readings = deque([(wall_ms, steady_ms)])
 
     def cutoff_ms(self, wall_ms: int, steady_ms: int) -> int:
         """Return the Unix time from which all moments must stay restorable."""
         readings = self._readings
         readings.append((wall_ms, steady_ms))
-        while len(readings) > 1 and steady_ms - readings[1][1] >= self._retention_ms:
+        while len(readings) > 1:
+            _, second_steady_ms = readings[1]
+            if steady_ms - second_steady_ms < self._retention_ms:
+                break
             readings.popleft()
         then_wall_ms, then_steady_ms = readings[0]
-        return min(wall_ms, then_wall_ms + steady_ms - then_steady_ms) - self._retention_ms
+        expected_wall_ms = then_wall_ms + steady_ms - then_steady_ms
+        return min(wall_ms, expected_wall_ms) - self._retention_ms
 
 
 class Expired(NamedTuple):
@@ -88,8 +92,11 @@ def _before_cutoff(
     must not make a recent one the base.
     """
     old: list[CheckpointInfo] = []
-    for info in takewhile(lambda info: not cutoff_ms < info.time_ms <= now_ms, checkpoints):
-        if (old[-1].time_ms if old else 0) <= info.time_ms <= cutoff_ms:
+    for info in checkpoints:
+        if cutoff_ms < info.time_ms <= now_ms:
+            break
+        previous_ms = old[-1].time_ms if old else 0
+        if previous_ms <= info.time_ms <= cutoff_ms:
             old.append(info)
     return old
 
@@ -97,9 +104,10 @@ def _before_cutoff(
 def _find_unused(
     archive: Archive, chunks: set[str], base: Checkpoint, kept: list[CheckpointInfo]
 ) -> set[str]:
-    unused = {
+    earlier_chunks = {
         chunk_id for chunk_id in chunks if 0 < objects.index_in(chunk_id) < base.log_index
-    } - base.chunks
+    }
+    unused = earlier_chunks - base.chunks
     for info in kept:
         if not unused:
             break

@@ -49,9 +49,11 @@ class Session:
         self.term = context.replica.status.term
         self.first_index = context.mark().log_index
         self.progress: Progress | None = None  # until the end of the timeline has been found
-        self.errors: dict[str, str] = {}  # of the work that failed at its last attempt, by name
+        #: The error of each kind of work that failed at its last attempt, by the work's name.
+        self.errors: dict[str, str] = {}
         self._checkpointer: Checkpointer | None = None
-        self._inspection_s = 0.0  # when the next one is due, by the loop's clock
+        #: The loop time at which the next inspection is due.
+        self._inspection_s = 0.0
         self._checks: list[asyncio.Task[None]] = []  # the tasks that an end does not wait for
         self._is_ending = asyncio.Event()
         self._is_hurried = asyncio.Event()
@@ -187,7 +189,9 @@ class Session:
         expected = progress.checkpoint
         list_checkpoints = context.archive.list_checkpoints
         listed = await context.log_worker.run_limited(list_checkpoints, progress.timeline)
-        is_listed = any(info[:3] == expected for info in listed)
+        is_listed = any(
+            (info.log_index, info.revision, info.time_ms) == expected for info in listed
+        )
         if expected is not None and expected == progress.checkpoint and not is_listed:
             context.note_damage(
                 f"the newest checkpoint of timeline {progress.timeline} has disappeared, as if the"
@@ -196,8 +200,11 @@ class Session:
             progress.note_loss()
             if not listed:
                 context.counters.wipe = running_loop().time(), progress.log_end.log_index
-        if listed and (wipe := context.counters.wipe) and listed[0].log_index < wipe[1]:
-            context.counters.wipe = None
+        if listed and (wipe := context.counters.wipe):
+            _, wiped_index = wipe
+            if listed[0].log_index < wiped_index:
+                # A checkpoint from before the wipe is back, as after a share was mounted again.
+                context.counters.wipe = None
 
     async def _verify_and_prune(self, progress: Progress) -> None:
         context = self._context
@@ -212,13 +219,17 @@ class Session:
             if (loop.time() >= verify_s or verifier.is_outdated) and not progress.needs_checkpoint:
                 await self._attempt("verify", verifier.verify_newest)
                 pause_s = verifier.take_pause_s()
-                pause_s = pause_s if verifier.has_passed else min(pause_s, retry_s)
-                retry_s = PAUSE_MIN_S if verifier.has_passed else min(2 * retry_s, REVERIFY_S)
+                if verifier.has_passed:
+                    retry_s = PAUSE_MIN_S
+                else:
+                    pause_s = min(pause_s, retry_s)
+                    retry_s = min(2 * retry_s, REVERIFY_S)
                 verify_s = loop.time() + pause_s
-            # Also while checkpoints fail, because the target may be full.
+            # Prune even while checkpoints fail, because a full target may be the cause.
             if loop.time() >= prune_s and context.retention_s:
                 if not await self._attempt("retention", pruner.prune):
-                    failure = self.errors.pop("retention")  # it delays no backup
+                    # This error delays no backup, so it must not make the backup count as failing.
+                    failure = self.errors.pop("retention")
                     log.warning("failed to remove expired objects from the backup: %s", failure)
                 prune_s = loop.time() + max(interval_s, verifier.take_pause_s())
             await sleep(POLL_S)

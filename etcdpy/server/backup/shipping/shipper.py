@@ -54,7 +54,8 @@ class Shipper:
         self._is_diverged = False
         self.failing_s = 0.0  # for how long there has been an error
         self._session: Session | None = None
-        self._previous: Session | None = None  # of an earlier term; it may still be ending
+        #: The session before the current one, which may still be ending.
+        self._previous: Session | None = None
         # Whether the cluster's timeline began with another key. No key counts as another one.
         self.has_other_key: bool = False
         prunes = policy.retention_s > 0
@@ -73,7 +74,7 @@ class Shipper:
             # A snapshot from before the first request makes every write restorable.
             with suppress(TimeoutError):
                 async with asyncio.timeout(FIRST_SNAPSHOT_S):
-                    await take_snapshot(context, 1)
+                    await take_snapshot(context, index_min=1)
         self.access.start()
         self._timers.repeat(1.0, lambda: self.access.applied.append(context.replica.status.applied))
         self._timers.repeat(MARK_INTERVAL_S, self._tick)
@@ -146,7 +147,8 @@ class Shipper:
         is_unfit = session is not None and (is_diverged or _is_overtaken(session))
         if session is not None and (is_unfit or not self._is_current(session)):
             session.end(0 if is_unfit else FLUSH_S)
-            self._previous, session, self._session = session, None, None
+            self._previous = session
+            session = self._session = None
         if session is None and raft.has_applied_term_start and not is_diverged:
             session = self._session = Session(context)
         needed = context.replica.storage.first_index() - 1
@@ -212,7 +214,7 @@ def _is_overtaken(session: Session) -> bool:
 
 
 def _restorable_index(session: Session) -> int:
-    """Return the last restorable index. If there is none or it is unknown, count from the term."""
+    """Return the last restorable index, or else the one before the session's first index."""
     mark = None if session.progress is None else session.progress.restorable
     return session.first_index - 1 if mark is None else mark.log_index
 

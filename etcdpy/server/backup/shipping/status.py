@@ -30,7 +30,8 @@ class Counters:
     damage_count: int = 0
     last_success_ms: int = 0  # Unix time of the last upload of a segment or a checkpoint
     verified_ms: int = 0  # Unix time of the last state whose objects were all read back
-    #: The loop time and log index when the target had no checkpoint, until an older one is back.
+    #: The loop time and the log index at which the target was found without any checkpoint. This
+    #: is None again once a checkpoint from before that index has reappeared.
     wipe: tuple[float, int] | None = None
     errors: dict[str, int] = field(
         default_factory=lambda: dict.fromkeys(("log", "checkpoint", "retention", "verify"), 0)

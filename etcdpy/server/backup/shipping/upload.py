@@ -58,7 +58,8 @@ class Uploader:
         # Both describe the newest checkpoint and the failed attempts since.
         self._chunk_ids: dict[str, str] = {}  # by digest
         self._files: dict[int, _Uploaded] = {}  # by number
-        self._lost_ids: dict[str, str] = {}  # by digest; the newest checkpoint lists them in vain
+        #: The missing or damaged chunks that the newest checkpoint lists, by digest.
+        self._lost_ids: dict[str, str] = {}
         self._holds: list[Hold] = []
         self._is_aborted = False
         self.active_s = 0.0  # monotonic time of the last progress
@@ -96,7 +97,7 @@ class Uploader:
                     with fatal_on_os_error("read", path):
                         return files.read(handle, offset, size)
 
-                empty = StoredFile(basename(path), 0, ())
+                empty = StoredFile(basename(path), size_bytes=0, chunks=())
                 snapshot = self._extend(empty, reader.size_bytes, read, index)
             for state in manifest:
                 self._files[state.number] = self._upload_versions(state, index)
@@ -112,11 +113,14 @@ class Uploader:
         return checkpoint
 
     def _upload_versions(self, state: FileState, index: int) -> _Uploaded:
-        count, versions, entries = known = self._files.get(state.number) or _Uploaded(
-            0,
-            StoredFile(versions_name(state.number), 0, ()),
-            StoredFile(index_name(state.number), 0, ()),
-        )
+        known = self._files.get(state.number)
+        if known is None:
+            known = _Uploaded(
+                version_count=0,
+                versions=StoredFile(versions_name(state.number), size_bytes=0, chunks=()),
+                index=StoredFile(index_name(state.number), size_bytes=0, chunks=()),
+            )
+        count, versions, entries = known
         if count == state.version_count:
             return known
         self._note_progress()
@@ -145,13 +149,15 @@ class Uploader:
     def _put(self, content: bytes, index: int) -> str:
         digest = self._archive.digest(content)
         if digest not in self._chunk_ids:
-            new = chunk_id(index, digest)
-            self._put_chunk(new, content)
-            self._chunk_ids[digest] = new
-            # This repairs the earlier checkpoints. The target may not allow it to be overwritten.
-            if (lost := self._lost_ids.pop(digest, new)) != new:
+            new_id = chunk_id(index, digest)
+            self._put_chunk(new_id, content)
+            self._chunk_ids[digest] = new_id
+            lost_id = self._lost_ids.pop(digest, None)
+            if lost_id is not None and lost_id != new_id:
+                # Uploading the lost chunk again repairs the earlier checkpoints. That fails if
+                # the target does not allow an object to be overwritten.
                 with suppress(BackupError):
-                    self._put_chunk(lost, content)
+                    self._put_chunk(lost_id, content)
         return self._chunk_ids[digest]
 
     def _put_chunk(self, chunk: str, content: bytes) -> None:

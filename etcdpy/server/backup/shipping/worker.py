@@ -39,7 +39,8 @@ class Worker:
         try:
             return job.result()
         finally:
-            del job  # it holds its error, whose traceback holds this frame
+            # Break a cycle: the job holds its error, whose traceback holds this frame.
+            del job
 
     async def run_limited(self, work: Callable[..., _T], *arguments: object) -> _T:
         """Like `run`, but with a time limit. Raises: BackupError."""
@@ -51,12 +52,14 @@ class Worker:
 
     def _forget(self, job: "asyncio.Future[Any]") -> None:
         if not job.cancelled():
-            job.exception()  # or asyncio would log the failure of a job whose caller has ended
+            # Retrieve the error, or asyncio would log the failure of a job whose caller has ended.
+            job.exception()
         if job is self._job:
             self._job = None
 
     def stop(self) -> None:
         """Let the thread end after its current job, without waiting for that."""
         if self._job is not None:
-            self._job.cancel()  # or the thread would report to a loop that has been closed
+            # Without this, the thread would report its result to a loop that has been closed.
+            self._job.cancel()
         self._threads.shutdown(wait=False)
