@@ -57,7 +57,8 @@ async def restore(
     if v2 is not None:
         log.log(logging.WARNING if v2.needs_warning else logging.INFO, "%s", v2.describe())
     tree = Tree() if v2 is None else v2.tree
-    if member.level >= V2_GUARANTEES:  # below it, all releases must write the same tree
+    # At a lower feature level, this release must write the same tree as older ones.
+    if member.level >= V2_GUARANTEES:
         # A v2 watcher may be past the saved index, and would keep a value that is now undone.
         tree.index += max(bump, BUMP_STEP)
         tree.history = History()

@@ -118,10 +118,12 @@ class NewMember:
             apply_change(tree, change_to_add(member), cluster.cluster_id)
         if bumped:
             record_bumped_revision(tree, bumped)
-        if lineage and self.level >= DISK_SAFETY:  # below it, all releases must write the same tree
+        # At a lower feature level, this release must write the same tree as older ones.
+        if lineage and self.level >= DISK_SAFETY:
             record_lineage(tree, lineage)
         voters = tuple(member.id for member in cluster.initial_members)
-        meta = SnapshotMeta(after[0] + len(voters), after[1] + 1, ConfState(voters))
+        after_index, after_term = after
+        meta = SnapshotMeta(after_index + len(voters), after_term + 1, ConfState(voters))
         kv_machine = keys_machine.KVStateMachine()
         kv_machine.replace(store)
         machines: list[Machine[Any]] = [tree_machine.TreeMachine(tree, lambda: None), kv_machine]
@@ -132,7 +134,7 @@ class NewMember:
                 store.engine.queue.complete_batch()
                 self.write_versions(store.engine)
                 data_dir.versions.sync()
-            # Equal on all members that are restored from one source, in any release.
+            # The origin is equal on all members that are restored from one source, in any release.
             origin = b"revision %d, index %d" % (store.revision, tree.index)
             write_snapshot_now(storage, machines, meta, self.level, origin)
             self._snapshot_path = storage.snapshots.path_of(meta)

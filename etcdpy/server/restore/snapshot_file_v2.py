@@ -82,7 +82,8 @@ def read_v2(file: BoltFile) -> SavedV2 | None:
     except _INVALID as error:
         place = f"bucket {BUCKET.decode()}, key {reader.key.decode('ascii', 'replace'):.40}"
         raise ValueError(f"the v2 data cannot be read ({place}): {error}") from error
-    index = int.from_bytes(dict(file.items(b"meta")).get(b"consistent_index", b""))
+    meta = dict(file.items(b"meta"))
+    index = int.from_bytes(meta.get(b"consistent_index", b""))
     is_stale = index != info.applied_index or last_revision(file) > info.revision
     lacks_keys = info.is_omitted == KEYS_OMITTED
     return SavedV2(tree, info.saved_ns, bool(info.is_omitted), is_stale, lacks_keys)
@@ -112,6 +113,7 @@ class _BucketReader:
     def _values(self) -> Iterator[bytes]:
         """Yield the description and the pieces, and then verify their checksum."""
         digest = hashlib.sha256()
+        # The description comes first and gets the number -1, so that the pieces count from 0.
         for number, (key, value) in enumerate(self._items, -1):
             self.key = key
             if key == SUM_KEY and number >= 0:

@@ -130,7 +130,8 @@ class SnapshotFileReader:
         return max(self._compacted, FIRST_REVISION) + 1
 
     def _find_orphans(self) -> dict[bytes, bytes]:
-        lease_ids = {0, *(lease[0] for lease in self._leases)}
+        lease_ids = {lease_id for lease_id, *_ in self._leases}
+        lease_ids.add(0)  # a key without a lease is no orphan
         orphans: dict[bytes, bytes] = {}
         for place, version in versions_in(self._file):
             if version and lease_of(version) not in lease_ids:
@@ -151,8 +152,10 @@ def versions_in(file: BoltFile) -> Iterator[tuple[bytes, bytes]]:
     for place, value in file.items(KEY_BUCKET):
         if len(place) > _REVISION.size and place.endswith(TOMBSTONE):
             yield place, new_tombstone(KeyValue.FromString(value).key, revision_of(place))
+        elif value:
+            yield place, length_delimited(tags.RANGE_RESPONSE_KVS, value)
         else:
-            yield place, value and length_delimited(tags.RANGE_RESPONSE_KVS, value)
+            yield place, b""
 
 
 def compact_revision(file: BoltFile) -> int:

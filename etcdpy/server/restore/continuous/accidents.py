@@ -35,12 +35,19 @@ class Kind(StrEnum):
     OVERWRITTEN = "overwritten"
 
 
-#: How much one key says for an accident.
-_WEIGHTS: Final = dict(zip(Kind, (1.0, 0.4, 0.01, 0.01, 0.9, 0.3), strict=True))
+#: How strongly one changed key of each kind suggests an accident.
+_WEIGHTS: Final = {
+    Kind.DELETED: 1.0,
+    Kind.REVOKED: 0.4,
+    Kind.RELEASED: 0.01,
+    Kind.REWRITTEN: 0.01,
+    Kind.LIMITED: 0.9,
+    Kind.OVERWRITTEN: 0.3,
+}
 
 
 class Accident:
-    """One step, which is a request or some in a row in one directory, or a run of steps."""
+    """One step, or a run of steps. A step is one or more consecutive requests in one directory."""
 
     def __init__(
         self, entry: Changes, kind: Kind, keys: list[bytes], deletion: Deletion | None
@@ -91,8 +98,12 @@ class Accident:
         self.weight = _WEIGHTS[Kind.REWRITTEN]
 
     def prefix_within(self, typed: bytes) -> bytes:
-        """Return the narrowest prefix of the keys. For one request, their directory is as exact."""
-        prefix = self._common_prefix().partition(b"\0")[0]  # no argument can hold that byte
+        """Return the narrowest prefix of the keys, or `typed` if that is longer.
+
+        For a single request, the keys' directory is used, because it selects the same keys.
+        """
+        # A command-line argument cannot contain a zero byte.
+        prefix, _, _ = self._common_prefix().partition(b"\0")
         is_one_key = prefix == self.lowest == self.highest
         if not is_one_key and (self.api == "v2" or self.first == self.last):
             prefix = prefix[: prefix.rfind(b"/") + 1]
@@ -126,7 +137,7 @@ class AccidentFinder:
         keys_by_kind = dict[Kind, list[bytes]]()
         marked = set(entry.marked)
         for touch in entry.touches:
-            self._writes[entry.api, touch.key] += touch.overwrites(entry.api)
+            self._writes[entry.api, touch.key] += 1 if touch.overwrites(entry.api) else 0
             kind = Kind.DELETED if touch.key in marked else _kind_of(entry, touch)
             if kind is not None and not self._is_undo(entry, touch):
                 keys_by_kind.setdefault(kind, []).append(touch.key)
@@ -142,8 +153,9 @@ class AccidentFinder:
             if self._is_routine(step):
                 place = step.directory
                 step.weight = step.weight / _ROUTINE_DISCOUNT
-            alone = step.first if step.kind is Kind.REVOKED else step.deletion
-            name = step.api, step.kind, step.user, step.weight, step.is_bulk, place, alone
+            # Each revocation, and each run of single deletions, is a series of its own.
+            origin = step.first if step.kind is Kind.REVOKED else step.deletion
+            name = step.api, step.kind, step.user, step.weight, step.is_bulk, place, origin
             series.setdefault(step.kubernetes or name, []).append(step)
         runs = [_with_parts(run) for steps in series.values() for run in _runs_of(steps)]
         return rank([run for run in runs if run.is_worth_listing])
@@ -153,12 +165,14 @@ class AccidentFinder:
         if touch.before is None or touch.after is None:
             return False
         is_careful = entry.manner is Manner.COMPARED or touch.key.endswith(b"/")
-        if is_careful and hash((entry.api, touch.key, touch.after[:2])) in self._replaced:
+        if is_careful and hash((entry.api, touch.key, touch.after.content)) in self._replaced:
             return True
-        self._replaced.add(hash((entry.api, touch.key, touch.before[:2])))
+        self._replaced.add(hash((entry.api, touch.key, touch.before.content)))
         return False
 
     def _add_step(self, step: Accident) -> None:
+        # Once there are many steps, similar ones are merged. Otherwise a long loop would make
+        # `_forget` drop that loop's first steps.
         last = self._steps[-1] if len(self._steps) > _STEPS_MAX // 4 else None
         if (
             last is not None
@@ -166,7 +180,7 @@ class AccidentFinder:
             and step.first_ms - last.last_ms <= RUN_GAP_MS
             and self._writes[step.api, step.lowest] <= 1
         ):
-            last.extend(step)  # a long loop must not push out its own beginning
+            last.extend(step)
         else:
             self._steps.append(step)
 
@@ -176,7 +190,8 @@ class AccidentFinder:
 
     def _forget(self) -> None:
         if len(self._steps) > _STEPS_MAX:
-            likeliest = sorted(rank(self._steps), key=self._is_routine)[: _STEPS_MAX // 2]
+            routine_last = sorted(rank(self._steps), key=self._is_routine)
+            likeliest = routine_last[: _STEPS_MAX // 2]
             self._steps = sorted(likeliest, key=lambda step: step.first)
         if len(self._writes) > 8 * _STEPS_MAX:
             self._writes = Counter(dict(self._writes.most_common(_STEPS_MAX)))

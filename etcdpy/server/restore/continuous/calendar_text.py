@@ -67,7 +67,7 @@ def parse_calendar_text(text: str, now: datetime) -> tuple[datetime, int, tzinfo
             raise ValueError(f'"{text}" has no time of day; write it as in "yesterday 14:30"')
         raise ValueError('add the time of day, as in "yesterday 14:30"')
     if len(clocks) != 1:
-        raise unusable(clocks[1][0] if clocks else text)
+        raise unusable(clocks[1].group() if clocks else text)
     clock, nanoseconds = _read_clock(clocks[0])
     text, named = split_zone(_CLOCK.sub(f" {_MIDNIGHT} ", text).strip())
     wall, given = _read_date(text)
@@ -80,7 +80,7 @@ def parse_calendar_text(text: str, now: datetime) -> tuple[datetime, int, tzinfo
         weekday = short_names.index(weekdays[0][:3].title())
     if not given:
         day = today - timedelta(days=_days_back(today, "".join(words).lower(), weekday))
-    elif words or not given >= {"month", "day"}:
+    elif words or "month" not in given or "day" not in given:
         raise unusable(_without_clock(text))
     elif "year" in given:
         day = wall.date()
@@ -117,7 +117,7 @@ def localize(wall: datetime, zone: tzinfo | None, abbreviation: str = "") -> dat
                 f"{abbreviation} is not this machine's time zone on that date, and abbreviations"
                 " are ambiguous; replace it with an offset such as +01:00"
             )
-    if len({moment.timestamp() for moment in moments}) > 1:
+    if any(moment.timestamp() != moments[0].timestamp() for moment in moments):
         raise ValueError(
             "the clocks changed then, so the time is ambiguous; add an offset such as +01:00"
         )
@@ -126,7 +126,7 @@ def localize(wall: datetime, zone: tzinfo | None, abbreviation: str = "") -> dat
 
 def _days_back(today: date, word: str, weekday: int | None) -> int:
     if weekday is None:
-        return int(word == "yesterday")
+        return 1 if word == "yesterday" else 0
     if weekday == today.weekday():
         raise ValueError(f"{_DAYS[weekday]} could be today or a week ago; give the date")
     return (today.weekday() - weekday) % 7
@@ -139,11 +139,15 @@ def _read_clock(match: re.Match[str]) -> tuple[time, int]:
     half = (match["half"] or "").lower()
     decimals = match["decimals"] or ""
     is_valid = hour < 24 and minute < 60 and second < 60 and not (half == "a" and hour > 12)
-    if not is_valid or (decimals and not fields[2]):
+    _, _, typed_second = fields
+    if not is_valid or (decimals and not typed_second):
         raise unusable(match[0])
     if half:
-        hour = hour % 12 + 12 * (half == "p")
-    second += 6 * int(match["tenths"] or 0)  # of a minute, as in ISO 8601
+        hour %= 12
+        if half == "p":
+            hour += 12
+    # As in ISO 8601, a decimal after the minutes counts tenths of a minute.
+    second += 6 * int(match["tenths"] or 0)
     return time(hour, minute, second), int(decimals.ljust(9, "0"))
 
 
@@ -180,7 +184,7 @@ def _read_date(text: str) -> tuple[datetime, set[str]]:
     has_month_name = re.search(rf"\b{wall:%b}", text, re.IGNORECASE)
     is_clear = is_year_first or (has_month_name and ("year" not in given or str(wall.year) in text))
     if not is_clear and any(
-        read(_DEFAULTS[0], **{o: True}) != wall for o in ("dayfirst", "yearfirst")
+        read(_DEFAULTS[0], **{order: True}) != wall for order in ("dayfirst", "yearfirst")
     ):
         raise ValueError(
             f'the order of day, month and year in "{_without_clock(text)}" is ambiguous; write it'
@@ -200,6 +204,7 @@ def _check_all_used(tokens: list[str], wall: datetime, given: set[str]) -> None:
     for token in tokens:
         parts = [token if token.isdecimal() else token[:3].lower()]
         if token.isdecimal() and len(token) in (6, 8):
+            # The token is a whole date, such as 260301 or 20260301.
             parts = [token[:-4], token[-4:-2], token[-2:]]
         for part in parts:
             field = next((names for names in unused if part.lstrip("0") in names), None)

@@ -116,7 +116,8 @@ class ChangeCollector:
         self._path = path
         self._report = report
         self._puts: list[Change] = []
-        self._deletions: list[Change] = []  # the first ones
+        #: The current entry's v3 deletions, up to `LISTED_DELETIONS_MAX`. `_deleted` has all keys.
+        self._deletions: list[Change] = []
         self._deleted = list[bytes]()
         self._marked = list[bytes]()
         self._marks = state.replayer.marks
@@ -140,7 +141,9 @@ class ChangeCollector:
         self._command = command
         if pair.version:
             size = len(pair.value)
-            self._puts.append(Change("v3", "put", key, b"", 1, size, pair.lease, user))
+            self._puts.append(
+                Change("v3", "put", key, value_bytes=size, lease=pair.lease, user=user)
+            )
             if self._marks.get(key) == pair.mod_revision:
                 self._marked.append(key)
             return
@@ -157,13 +160,14 @@ class ChangeCollector:
     def _previous(self, key: bytes) -> Version | None:
         """Read the version that the current revision has replaced. No compaction is that recent."""
         store = self._state.store
-        for entry in store.page(key, key + b"\0", store.revision - 1, 1).kvs:
-            encoded = store.engine.load(entry)
-            pair = decode_kv(encoded)
-            is_object = key.startswith(KUBERNETES_ROOT) or pair.value.startswith(_OBJECT_STARTS)
-            place = self.save(encoded) if self.save else 0
-            return Version(hash(pair.value), pair.lease, None, place, is_object)
-        return None
+        entries = store.page(key, key + b"\0", store.revision - 1, 1).kvs
+        if not entries:
+            return None
+        encoded = store.engine.load(entries[0])
+        pair = decode_kv(encoded)
+        is_object = key.startswith(KUBERNETES_ROOT) or pair.value.startswith(_OBJECT_STARTS)
+        place = self.save(encoded) if self.save else 0
+        return Version(hash(pair.value), pair.lease, place=place, is_kubernetes=is_object)
 
     def _on_applied(self, index: int, segment: Segment) -> None:
         if self._events:
@@ -172,10 +176,13 @@ class ChangeCollector:
         else:
             manner, target = _manner_of_command(self._command, len(self._touches))
             changes = self._take_v3()
-        touches, self._touches, self._command = self._touches, [], None
+        touches = self._touches
+        self._touches = []
+        self._command = None
         if not changes:
             if self.on_missed is not None:
-                for api, key in _keys_to_delete(segment.entries[index - segment.entries[0].index]):
+                entry = segment.entries[index - segment.entries[0].index]
+                for api, key in _keys_to_delete(entry):
                     self.on_missed(api, key)
             return
         time_ms = next(time_ms for time_ms, mark in segment.marks if mark >= index)
@@ -184,11 +191,16 @@ class ChangeCollector:
         run = None
         if keys and first.action in ("put", "delete") and not target:
             run = first.api, family_of(min(keys)), first.user
-        effects = (self._deleted, self._marked)
+        deleted = self._deleted
+        marked = self._marked
         self._deleted = []
         self._marked = []
-        moment = time_ms, index, self._state.store.revision
-        self._report(Changes(*moment, changes, *effects, run, touches, manner, target))
+        revision = self._state.store.revision
+        self._report(
+            Changes(
+                time_ms, index, revision, changes, deleted, marked, run, touches, manner, target
+            )
+        )
 
     def _take_v3(self) -> list[Change]:
         changes = self._deletions
@@ -219,8 +231,8 @@ class ChangeCollector:
     def _concerns(self, event: events.Event) -> bool:
         path = below(event.node.key)
         if path.startswith(below(self._path)):
-            old = event.prev_node and event.prev_node.expiration_ns
-            is_renewal = old and old <= (event.node.expiration_ns or 0)
+            old_expiration_ns = event.prev_node.expiration_ns if event.prev_node else None
+            is_renewal = old_expiration_ns and old_expiration_ns <= (event.node.expiration_ns or 0)
             return not (event.is_refresh and is_renewal)
         is_above = below(self._path).startswith(path)
         return is_above and self._had_path and event.action in events.REMOVALS
@@ -267,7 +279,9 @@ def _keys_to_delete(entry: Entry) -> Iterator[tuple[str, bytes]]:
 
 def _change_of(event: events.Event, removed_count: int) -> Change:
     node = event.node
-    key = node.key.removeprefix(KEYS_ROOT) + b"/" * node.is_dir
+    key = node.key.removeprefix(KEYS_ROOT)
+    if node.is_dir:
+        key += b"/"
     if event.action not in events.REMOVALS:
         return Change("v2", "put", key, value_bytes=None if node.value is None else len(node.value))
     action = "expire" if event.action == events.EXPIRE else "delete"

@@ -94,7 +94,7 @@ def choose_route(
 
 def select_timeline(url: str, catalogs: list[Catalog], timeline: str) -> list[Catalog]:
     """Return the named timeline alone, or all if the name is empty. Raises: ConfigError."""
-    named = [catalog for catalog in catalogs if timeline in ("", catalog.timeline)]
+    named = [catalog for catalog in catalogs if not timeline or catalog.timeline == timeline]
     if not named:
         raise ConfigError(
             f"{url} has no timeline {timeline}; it has:{describe_timelines(catalogs)}"
@@ -170,13 +170,22 @@ def _starts_for(span: Range, point: Point) -> list[CheckpointInfo]:
     return starts[::-1] or span.checkpoints[:1]
 
 
+class _End(NamedTuple):
+    """The first or last moment of a range. `place` is comparable with a point's value."""
+
+    place: int
+    moment: Moment
+    timeline: str
+
+
 def _explain_miss(url: str, catalogs: list[Catalog], point: Point) -> str:
     lines = [f"{point} cannot be restored"]
-    ends: list[tuple[int, Moment, str]] = []
+    ends: list[_End] = []
     for catalog in catalogs:
         for span in catalog.ranges():
             ends += [
-                (point.place_of(m), m, catalog.timeline) for m in (first_of(span), last_of(span))
+                _End(point.place_of(edge), edge, catalog.timeline)
+                for edge in (first_of(span), last_of(span))
             ]
         for gap in gaps_of(catalog):
             if point.place_of(gap.before) < point.value <= point.place_of(gap.after):
@@ -184,8 +193,8 @@ def _explain_miss(url: str, catalogs: list[Catalog], point: Point) -> str:
     if not ends:
         return f"{lines[0]}, because there is no checkpoint:{describe_timelines(catalogs)}"
     nearest = {
-        "earlier": max((end for end in ends if end[0] < point.value), default=None),
-        "later": min((end for end in ends if end[0] > point.value), default=None),
+        "earlier": max((end for end in ends if end.place < point.value), default=None),
+        "later": min((end for end in ends if end.place > point.value), default=None),
     }
     if nearest["later"] is None and len(lines) == 1:
         reason = "it is in the future" if point.is_future else "nothing that late was shipped"

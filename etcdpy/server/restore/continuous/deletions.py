@@ -47,9 +47,8 @@ class Deletion:
         """Return whether the run has paused too long. A Namespace's ends when it is gone."""
         if self.has_namespace:
             return not self.terminating or time_ms - self.last.time_ms > NAMESPACE_GAP_MS
-        return time_ms - self.last.time_ms > (
-            TERMINATING_GAP_MS if self.terminating else RUN_GAP_MS
-        )
+        gap_ms = TERMINATING_GAP_MS if self.terminating else RUN_GAP_MS
+        return time_ms - self.last.time_ms > gap_ms
 
 
 class DeletionGrouper:
@@ -101,7 +100,9 @@ class DeletionGrouper:
             self._created.get((entry.api, key), 0) > run.first.position
             for key in entry.deleted + entry.marked
         ):
-            return None  # otherwise a lock or a queue would prolong the run forever
+            # The entry deletes only keys that were created during the run. If it counted, a lock
+            # or a queue would prolong the run forever.
+            return None
         return run
 
     def _close(self, run: Deletion) -> None:

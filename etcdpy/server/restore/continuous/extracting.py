@@ -178,7 +178,8 @@ def _unmark(
     """Go back to the versions before the marks, which Kubernetes set before the range began."""
     earlier = source._replace(deleted=(min(marks.values()), max(marks.values())))
     with _open_state(earlier, Scope(interval, has_v2=False)) as (_, find_targets):
-        for key, marked in find_targets("/", spool)[0].items():
+        earlier_targets, _ = find_targets("/", spool)
+        for key, marked in earlier_targets.items():
             if marked.position == marks.get(key):
                 targets[key].before = marked.before
 
@@ -198,12 +199,15 @@ def _nodes_to_restore(
 
 def _nodes_of(tree: Tree, path: str) -> Iterator[V2Node]:
     internal = v2_path_of(path)
+    # Drop the empty name before the first slash, and the name of the keys' root.
     names = internal.split(b"/")[2:]
     top = tree.find_node(internal)
     top_depth = len(names)
     if top is None:
         return
-    for depth, name, node in chain([(0, b"", top)] if names else [], walk(top, sorted)):
+    # The top node comes first, unless it is the root.
+    top_rows = [(0, b"", top)] if names else []
+    for depth, name, node in chain(top_rows, walk(top, sorted)):
         if depth:
             names[top_depth + depth - 1 :] = [name]
         value = node.value if node.children is None else None
@@ -229,7 +233,8 @@ def _open_state(
     """Provide the state, and a function that replays the rest, given a v2 path or a v3 spool."""
     point = _point_of(source)
     if source.span is not None:
-        point = Point(Axis.INDEX if scope.has_v2 else Axis.REVISION, source.span[0] - 1)
+        first, _ = source.span
+        point = Point(Axis.INDEX if scope.has_v2 else Axis.REVISION, first - 1)
     key_path = source.key_file or os.environ.get("ETCD_BACKUP_KEY_FILE", "")
     with (
         temporary_versions() as versions,
@@ -258,7 +263,9 @@ def _in_etcdctl_terms() -> Iterator[None]:
         text = str(error)
         for theirs, ours in _FLAG_NAMES.items():
             text = text.replace(theirs, ours)
-        raise (ConfigError if isinstance(error, ConfigError) else FatalError)(text) from error
+        if isinstance(error, ConfigError):
+            raise ConfigError(text) from error
+        raise FatalError(text) from error
 
 
 def _find_targets(  # noqa: PLR0917 - `_open_state` binds all but two
@@ -273,12 +280,13 @@ def _find_targets(  # noqa: PLR0917 - `_open_state` binds all but two
     """Replay the accident, and then the later writes, which the restore must respect."""
     assert source.span is not None
     api, axis = ("v2", Axis.INDEX) if scope.has_v2 else ("v3", Axis.REVISION)
-    undo = Undo(api, *source.span, is_deletion=bool(source.deleted))
+    first, last = source.span
+    undo = Undo(api, first, last, is_deletion=bool(source.deleted))
     problems = list[str]()
     collector = ChangeCollector(state, scope, v2_path_of(path), undo.add)
     collector.save = spool.save if spool else None
     collector.on_missed = undo.add_missed
-    end = Point(axis, source.span[1])
+    end = Point(axis, last)
     with _in_etcdctl_terms():
         if not replay(archive, state, route.span, end, problems.append):
             reason = f"the backup does not reach {end}; its log stops at {state.moment}"
@@ -372,8 +380,8 @@ def _find_places(
             break
         progress.advance()
         if version:
-            key, modified, number, _ = read_key_metadata(version)
-            if not number:
+            key, modified, version_number, _ = read_key_metadata(version)
+            if not version_number:  # a tombstone
                 places.pop(key, None)
                 marks.pop(key, None)
             elif key in interval:

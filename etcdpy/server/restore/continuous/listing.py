@@ -82,7 +82,14 @@ def _read_recent(
     if not runs or runs[0].first > start:
         return None
     # If a damaged checkpoint makes a replay start in the old log, the replay finds its gaps.
-    old_log = SegmentInfo(0, runs[0].first - 1, older[-1].revision, older[-1].time_ms, "", 0)
+    old_log = SegmentInfo(
+        first=0,
+        last=runs[0].first - 1,
+        revision=older[-1].revision,
+        time_ms=older[-1].time_ms,
+        name="",
+        size_bytes=0,
+    )
     catalog = Catalog(timeline, checkpoints, [old_log, *runs])
     return None if find_setbacks(catalog) else catalog
 
@@ -95,7 +102,9 @@ def list_runs(
     if not needed:
         return ()
     if len(needed) < len(runs):
-        segments = list(list_segments(archive, timeline, runs[0].first, f"{needed[-1].name}~"))
+        # The tilde makes this limit sort just after the name of the last needed segment.
+        before = f"{needed[-1].name}~"
+        segments = list(list_segments(archive, timeline, runs[0].first, before))
         # A server that does not sort may omit segments from a listing that ends early.
         if sum(info.size_bytes for info in segments) == sum(run.size_bytes for run in needed):
             return segments
@@ -114,7 +123,11 @@ def list_segments(
 
 def find_setbacks(catalog: Catalog) -> list[tuple[SegmentInfo, SegmentInfo]]:
     """Return the pairs of runs between which the time goes back, because a clock was wrong."""
-    return [(a, b) for a, b in pairwise(catalog.segments) if _is_setback(a.last, a.time_ms, b)]
+    return [
+        (before, after)
+        for before, after in pairwise(catalog.segments)
+        if _is_setback(before.last, before.time_ms, after)
+    ]
 
 
 def _is_setback(last: int, time_ms: int, after: SegmentInfo) -> bool:
@@ -124,8 +137,9 @@ def _is_setback(last: int, time_ms: int, after: SegmentInfo) -> bool:
 def _merge(segments: Iterable[SegmentInfo]) -> list[SegmentInfo]:
     runs: list[SegmentInfo] = []
     progress = Progress("listing the log", unit="segments")
-    members: list[SegmentInfo] = []  # of the next run
-    last = time_ms = 0  # the highest among the members
+    # The segments of the next run, and their highest index and time.
+    members: list[SegmentInfo] = []
+    last = time_ms = 0
     is_alone = False
     for info in segments:
         is_setback = _is_setback(last, time_ms, info)
@@ -136,7 +150,8 @@ def _merge(segments: Iterable[SegmentInfo]) -> list[SegmentInfo]:
             members = []
             last = 0
             time_ms = 0
-        is_alone = is_setback  # a run of its own keeps its time for `find_setbacks`
+        # The segment after a setback forms its own run, so that `find_setbacks` sees its time.
+        is_alone = is_setback
         members.append(info)
         last = max(last, info.last)
         time_ms = max(time_ms, info.time_ms)

@@ -44,6 +44,7 @@ class Needs:
         self.last_index = last_index
         self._marks = bytearray(_HASH_MASK // 8 + 1)
         self._leases: set[int] = set()
+        #: The ranges in which every key is needed.
         self._whole: set[KeyInterval] = set() if wanted is None else {wanted}
         self._deleted: set[KeyInterval] = set()
         self._bounds: list[bytes] = []  # ascending; cell N begins at `_bounds[N - 1]`
@@ -91,6 +92,8 @@ class Needs:
             end for interval in self._whole | self._deleted for end in (interval.low, interval.high)
         }
         self._bounds = bounds = sorted(end for end in ends if end is not None)
+        # For each cell, count the needed ranges that begin there, minus those that end there.
+        # The running sum is then the number of needed ranges that cover the cell.
         steps = [0] * (len(bounds) + 1)
         for interval in self._whole:
             if not interval.is_empty:
@@ -102,8 +105,9 @@ class Needs:
     def must_keep(self, key: bytes, lease: int, live: KeyIndex) -> bool:
         """Return whether `live` must hold a key that exists. If so, the caller must keep it."""
         cell = bisect_right(self._bounds, key)
-        (byte, bit) = divmod(crc32(key) & _HASH_MASK, 8)
-        if self._is_whole[cell] or self._marks[byte] >> bit & 1 or lease in self._leases:
+        byte, bit = divmod(crc32(key) & _HASH_MASK, 8)
+        is_marked = (self._marks[byte] >> bit) & 1
+        if self._is_whole[cell] or is_marked or lease in self._leases:
             return True
         witness = self._witnesses.get(cell)
         if witness is not None and witness != key and live.find(witness) is not None:
@@ -126,8 +130,10 @@ def scan_needs(archive: Archive, route: Route, start: int, wanted: KeyInterval |
                 segment = download.result()
             except (*OBJECT_ERRORS, KeyMismatchError):  # the replay reports it
                 continue
-            count = max(0, max(limit_of(segment, point), newest) + 1 - info.first)
-            for entry in segment.entries[needs.last_index + 1 - info.first : count]:
+            last = max(limit_of(segment, point), newest)
+            begin = needs.last_index + 1 - info.first
+            end = max(0, last + 1 - info.first)
+            for entry in segment.entries[begin:end]:
                 needs.add_entry(entry)
             progress.advance(needs.last_index - start - progress.done)
             if point.axis is Axis.REVISION and segment.revision >= point.value:

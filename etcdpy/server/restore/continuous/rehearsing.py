@@ -31,7 +31,9 @@ class Rehearsal:
                 accident.api, accident.first, accident.last, is_deletion=not accident.is_write
             )
             commands.append((accident, accident.prefix_within(typed), undo))
-        for record in map(pickle.loads, self._spool if commands else ()):
+        if not commands:
+            return
+        for record in map(pickle.loads, self._spool):
             for accident, prefix, undo in commands:
                 if not isinstance(record, Changes):
                     undo.add_missed(*record)
@@ -68,7 +70,10 @@ class Rehearsal:
             )
 
     def _is_valid(self, api: str, limit: int) -> bool:
-        return not limit or (limit in self.leases if api == "v3" else limit > time.time_ns())
+        """Return whether a version is permanent, or its lease or TTL has not ended."""
+        if not limit:
+            return True
+        return limit in self.leases if api == "v3" else limit > time.time_ns()
 
 
 def _repeats_others(run: Accident, due: list[Target]) -> bool:

@@ -84,7 +84,8 @@ def rehearse(archive: Archive, request: RestoreGoal) -> Restored:
     Raises: the errors of `restore_member`.
     """
     with temporary_versions() as versions:
-        return _load(archive, request, versions)[1]
+        _, restored = _load(archive, request, versions)
+        return restored
 
 
 @contextmanager
@@ -184,7 +185,8 @@ def rebuild(archive: Archive, loader: CheckpointLoader, route: Route, goal: str)
         except ReplayError as error:
             problems.append(str(error))
         earlier = state.moment
-    lines = [f"{goal} cannot be restored:", *(f"  {p}" for p in dict.fromkeys(problems))]
+    lines = [f"{goal} cannot be restored:"]
+    lines += [f"  {problem}" for problem in dict.fromkeys(problems)]
     if not problems:
         lines.append("  the log ends earlier than it did when the restore began")
     if earlier is None:

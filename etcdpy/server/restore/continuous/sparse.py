@@ -58,7 +58,8 @@ class SparseLoader(CheckpointLoader):
         super().__init__(archive, route.timeline, versions)
         self._route = route
         self._scope = scope
-        self._needs: Needs | None = None  # of the checkpoint that is being loaded
+        #: What the replay from the checkpoint that is being loaded needs.
+        self._needs: Needs | None = None
 
     def _restorers(self, checkpoint: Checkpoint) -> Restorers:
         needs = scan_needs(self._archive, self._route, checkpoint.log_index, self._scope.interval)
@@ -101,13 +102,13 @@ class SparseReplayer(Replayer):
         begin = store.engine.queue.end
         failure = super()._run(machine, command, index, term)
         for version in _versions_from(store.engine, begin):
-            key, revision, number, lease = read_key_metadata(version)
+            key, revision, version_number, lease = read_key_metadata(version)
             if self._interval is not None and key in self._interval:
                 track_mark(self.marks, key, decode_kv(version).value, revision)
             if self.on_version is not None:
                 self.on_version(command, version)
             # A later operation of the same transaction may have deleted the key again.
-            exists = number and store.live.find(key) is not None
+            exists = version_number != 0 and store.live.find(key) is not None
             if exists and not self._needs.must_keep(key, lease, store.live):
                 store.live.remove(key)
         if len(store.tombstones) > _TOMBSTONES_MAX:
@@ -145,11 +146,10 @@ class _SparseRestorer:
 
     def feed(self, row: Sequence[Any], /) -> None:
         """Take the next row. Raises: ContentError."""
-        if (
-            not self._rows
-            and tuple(row[:1]) == (rows.START,)
-            and rows.FORMAT_VERSION not in row[1:2]
-        ):
+        # Slices are used because a damaged row may be too short.
+        is_start = not self._rows and tuple(row[:1]) == (rows.START,)
+        is_old_format = is_start and rows.FORMAT_VERSION not in row[1:2]
+        if is_old_format:
             self._whole = Restorer(partial(new_engine, self._versions), self._write)
         if self._whole is not None:
             self._whole.feed(row)
@@ -177,10 +177,12 @@ class _SparseRestorer:
         progress = Progress("reading the checkpoint", totals.live_keys, "keys")
         for batch in read_batches(self._versions, manifest):
             for serial, version in zip(batch.serials, batch.versions, strict=True):
-                if replaced.get(serial // _BLOCK_SERIALS, 0) >> serial % _BLOCK_SERIALS & 1:
+                block_bits = replaced.get(serial // _BLOCK_SERIALS, 0)
+                is_replaced = (block_bits >> (serial % _BLOCK_SERIALS)) & 1
+                if is_replaced:
                     continue
-                key, _, number, lease = read_key_metadata(version)
-                if number:
+                key, _, version_number, lease = read_key_metadata(version)
+                if version_number:  # it is 0 in a tombstone
                     live_count += 1
                     if self._needs.must_keep(key, lease, builder.live):
                         builder.add_base(version, 0)
@@ -196,6 +198,7 @@ class _SparseRestorer:
             for table, _ in read_blocks(self._versions, state):
                 for serial, link in zip(table.serials, table.links, strict=True):
                     if link and serial >= first_serial:
-                        block, bit = divmod(link >> 2, _BLOCK_SERIALS)
-                        replaced[block] = replaced.get(block, 0) | 1 << bit
+                        replaced_serial = link >> 2
+                        block, bit = divmod(replaced_serial, _BLOCK_SERIALS)
+                        replaced[block] = replaced.get(block, 0) | (1 << bit)
         return replaced

@@ -79,7 +79,8 @@ class _SpoolingArchive(Archive):
         self.lock = threading.Condition()
         self.file: IO[bytes] | None = file
         self._size_bytes = 0
-        self._offsets: dict[int, int] = {}  # by the name's hash, which is far smaller than it
+        #: Each segment's offset in the file, by the hash of its name, which takes less memory.
+        self._offsets: dict[int, int] = {}
         self._busy_names: set[str] = set()
 
     def get_segment(self, info: SegmentInfo) -> Segment:
@@ -98,7 +99,8 @@ class _SpoolingArchive(Archive):
     def _read_or_fetch(self, info: SegmentInfo) -> Segment:
         data = b""
         with self.lock, suppress(OSError):
-            if self.file is None:  # it ran ahead of the last pass, so nobody waits for it
+            if self.file is None:
+                # This download ran ahead of the last pass, which has ended. Nobody waits for it.
                 raise CancelledError
             if (offset := self._offsets.get(hash(info.name))) is not None:
                 data = os.pread(self.file.fileno(), info.size_bytes, offset)
@@ -107,7 +109,8 @@ class _SpoolingArchive(Archive):
             if is_new:
                 data = self.target.get(info.name)
             segment = objects.decode_segment(self._unseal(info.name, data), info)
-        with self.lock, suppress(OSError):  # without room, it is fetched again
+        # If the temporary file has no room, the next pass fetches the segment again.
+        with self.lock, suppress(OSError):
             file = self.file
             end = self._size_bytes
             if is_new and file is not None and os.pwrite(file.fileno(), data, end) == len(data):

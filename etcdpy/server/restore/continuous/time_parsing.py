@@ -63,9 +63,12 @@ def _parse(text: str, now_ns: int) -> tuple[int, tzinfo | None]:
     if match := _TIME.fullmatch(text):
         return _parse_date(match)
     if match := _UNIX_TIME.fullmatch(text):
-        return int(match[1] + (match[2] or match[3] or "").ljust(9, "0")), UTC
+        seconds, decimals, further_digits = match.groups()
+        fraction = decimals or further_digits or ""
+        return int(seconds + fraction.ljust(9, "0")), UTC
     if lower.endswith("ago") or lower.startswith("-"):
-        age_ns = _parse_age_ns(lower[:-3] if lower.endswith("ago") else lower[1:])
+        age = lower.removesuffix("ago") if lower.endswith("ago") else lower.removeprefix("-")
+        age_ns = _parse_age_ns(age)
         return now_ns - now_ns % NS_PER_MS - age_ns, None
     if lower == "now":
         raise ValueError("omit --to-time to restore the newest state")
@@ -97,7 +100,8 @@ def _parse_age_ns(text: str) -> int:
     """Parse one or more amounts with units, such as `1h30m` or `2 days`. Raises: ValueError."""
     if re.search("month|year", text):
         raise ValueError("months and years differ in length; give the age in days or weeks")
-    text = re.sub(r"\ban? ", "1 ", re.sub(",? and |, ", " ", text))
+    text = re.sub(",? and |, ", " ", text)
+    text = re.sub(r"\ban? ", "1 ", text)  # as in "an hour"
     amounts = _AMOUNT.findall(text)
     rest = _AMOUNT.sub(lambda match: " " if match[2] in _UNITS_S else match[0], text).strip()
     if rest or not amounts:

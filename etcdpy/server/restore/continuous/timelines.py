@@ -32,7 +32,8 @@ class Gap(NamedTuple):
 
 def first_of(span: Range) -> Moment:
     """Return the first moment of a range."""
-    return Moment(*span.checkpoints[0][:3])
+    first = span.checkpoints[0]
+    return Moment(first.log_index, first.revision, first.time_ms)
 
 
 def last_of(span: Range) -> Moment:

@@ -90,12 +90,15 @@ class Undo:
         self._is_deletion = is_deletion
         self._created: set[bytes] = set()  # since the range began, and still there
         self._namespaces: set[bytes] = set()  # those that the range has marked
-        self._first_family = self._last_family = b""  # of the keys at the range's ends
+        #: The families of the first and the last key that the range selects.
+        self._first_family = self._last_family = b""
         self._is_one_pass = True  # the range creates no key, and reaches none twice
         self._is_past_range = False
         #: The permanent keys that were deleted by name again, within the range and after it.
-        self._repeated = set[bytes](), set[bytes]()
-        self._removed: dict[bytes, int] = {}  # when each v2 directory above a target last went
+        self._repeated_within = set[bytes]()
+        self._repeated_after = set[bytes]()
+        #: The position at which each v2 directory above a target was last removed, or 0.
+        self._removed: dict[bytes, int] = {}
 
     def add(self, entry: Changes) -> None:
         """Take the next entry."""
@@ -109,7 +112,8 @@ class Undo:
             is_selected = is_in_range and touch.before and self._selects(entry, touch, marked)
             if is_selected:
                 self._last_family = b"" if entry.manner is Manner.BULK else family_of(key)
-                self._first_family = self._first_family if self.targets else self._last_family
+                if not self.targets:
+                    self._first_family = self._last_family
                 self._is_one_pass &= target is None
             if target is not None:
                 if self._follow(entry, touch, target):
@@ -130,11 +134,12 @@ class Undo:
         if target is not None and (target.is_bulk or target.before.limit):
             target.is_ended = True
         elif target is not None and not target.before.is_kubernetes:
-            self._repeated[self._is_past_range].add(key)
+            repeated = self._repeated_after if self._is_past_range else self._repeated_within
+            repeated.add(key)
 
     def finish(self, *, restores_all: bool = False) -> Mapping[bytes, Target]:
         """Return the targets. With `restores_all`, only locks remain in doubt."""
-        for repeated in self._repeated:
+        for repeated in (self._repeated_within, self._repeated_after):
             if 2 * len(repeated) <= len(self.targets):  # otherwise the accident itself ran twice
                 for key in repeated:
                     self.targets[key].is_ended = True
@@ -152,10 +157,11 @@ class Undo:
                 target.doubt = Doubt.OUTSIDE
         # A compared request beside a loop that does not compare is another program's.
         doubts = {target.doubt for target in self.targets.values()}
-        meant = doubts & {Doubt.RELEASED, Doubt.QUEUED} or {Doubt.COMPARED}
+        uncompared_doubts = doubts & {Doubt.RELEASED, Doubt.QUEUED}
+        loop_doubts = uncompared_doubts or {Doubt.COMPARED}
         is_loop = self._is_one_pass and None not in doubts
         for target in self.targets.values():
-            is_meant = is_loop and target.doubt in meant
+            is_meant = is_loop and target.doubt in loop_doubts
             if is_meant or (restores_all and target.doubt is not Doubt.LOCK):
                 target.doubt = None
         return self.targets
@@ -183,7 +189,8 @@ class Undo:
         """Take a later change of a target, and return whether the accident's limit caused it."""
         was_as_left = target.now == target.left
         target.now = touch.after
-        target.was_restored |= touch.after is not None and touch.after[:2] == target.before[:2]
+        if touch.after is not None and touch.after.content == target.before.content:
+            target.was_restored = True
         if target.is_marked:  # until it is gone, Kubernetes is still deleting it
             target.is_marked = touch.after is not None
             if touch.after is None or entry.position <= self._last:
@@ -199,7 +206,8 @@ class Undo:
         key = touch.key
         target = self.targets.get(key)
         # A loop may delete a directory after its keys.
-        is_accident |= target is not None and not target.doubt and target.position == entry.position
+        if target is not None and not target.doubt and target.position == entry.position:
+            is_accident = True
         if key in self._removed and not is_accident:
             self._removed[key] = entry.position
         self._created.discard(key)

@@ -70,16 +70,15 @@ def verify_backup(url: str, key: Key | None, report: Callable[[str], None]) -> B
     if doubt := find_doubt(url):
         warnings.append(doubt)
     newest = max(catalogs, key=lambda catalog: (catalog.last_time_ms, catalog.timeline))
-    for catalog in sorted(catalogs, key=lambda catalog: catalog is not newest):
+    others = [catalog for catalog in catalogs if catalog is not newest]
+    for catalog in (newest, *others):
         check = _TimelineCheck(_Reader(target, key), catalog, report)
         if mismatch := check.find_key_mismatch():
             if catalog is newest:
                 raise ConfigError(mismatch)
             warnings.append(f"timeline {catalog.timeline} was not checked: {mismatch}")
-            if (
-                key is not None
-                and not _TimelineCheck(_Reader(target, None), catalog, report).find_key_mismatch()
-            ):
+            keyless_check = _TimelineCheck(_Reader(target, None), catalog, report)
+            if key is not None and not keyless_check.find_key_mismatch():
                 problems.append(
                     f"{target.url}/{catalog.timeline} is not encrypted, so anyone who can read the"
                     " target can read its data; remove that folder"
@@ -90,7 +89,8 @@ def verify_backup(url: str, key: Key | None, report: Callable[[str], None]) -> B
         warnings += check.warnings
         object_count += check.object_count
         size_bytes += check.size_bytes
-    newest_ms = ranges[-1].last_time_ms if (ranges := newest.ranges()) else None
+    ranges = newest.ranges()
+    newest_ms = ranges[-1].last_time_ms if ranges else None
     return BackupVerdict(problems, warnings, object_count, size_bytes, newest_ms)
 
 
@@ -182,7 +182,10 @@ class _TimelineCheck:
             incomplete.append(f"{self._url}/{catalog.timeline} has no checkpoint")
         for gap in gaps_of(catalog):
             text = describe_gap(self._url, catalog.timeline, gap)
-            (incomplete if gap.is_open else self.warnings).append(text)
+            if gap.is_open:
+                incomplete.append(text)
+            else:
+                self.warnings.append(text)
 
     def _describe(self, span: Range) -> str:
         first, last = first_of(span), last_of(span)

@@ -26,6 +26,11 @@ class Version(NamedTuple):
     place: int = 0
     is_kubernetes: bool = False
 
+    @property
+    def content(self) -> tuple[int, int]:
+        """The digest and the limit, which are equal in a version and in its restored copy."""
+        return self.digest, self.limit
+
 
 class Touch(NamedTuple):
     """What a request did to a key. `root` is the v2 node with which it was removed."""
@@ -82,8 +87,9 @@ def directories_above(key: bytes) -> Iterator[bytes]:
 
 
 class TreeCopy:
-    """Follows the v2 nodes at, above and below a path. An event omits what a directory held.
+    """Follows the v2 nodes at, above and below a path.
 
+    The copy is needed because the event of a removal omits what the directory held.
     A directory's key ends with a slash. Values are shared with the tree.
     """
 

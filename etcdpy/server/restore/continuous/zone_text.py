@@ -61,12 +61,13 @@ def split_zone(text: str) -> tuple[str, NamedZone]:
         if match is None or _MONTH.fullmatch(match[1] or ""):
             rest.append(word)
             continue
-        if match[1] or match[2]:
-            names.append((match[1] or match[2]).upper())
-        if match[3]:
+        bare_name, bracketed_name, sign, hours, minutes = match.groups()
+        if name := bare_name or bracketed_name:
+            names.append(name.upper())
+        if sign:
             if not offsets and names in (["UTC"], ["GMT"]):  # "UTC+1" is only an offset
                 names.clear()
-            offsets.append(offset_of(match[3], match[4], match[5]))
+            offsets.append(offset_of(sign, hours, minutes))
     if len(names) > 1 or len(offsets) > 1:
         zones = " and ".join(names if len(names) > 1 else map(str, offsets))
         raise ValueError(f"the time has more than one zone, {zones}; give only one of them")
