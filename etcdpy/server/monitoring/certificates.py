@@ -46,7 +46,8 @@ class CertificateMonitor:
         ]
         self._all = [*self._peers, clients] if clients else self._peers
         self._known: dict[ServerTls | ClientTls, tuple[ssl.SSLContext, dict[str, float]]] = {}
-        # A member may trust its peers but not itself, so only a change is a problem.
+        # A member may trust its peers but not its own certificate. That is a problem only if it
+        # did trust that certificate at its start.
         self._trusted = {tls for tls in self._peers if _trusts_itself(tls)}
         self._distrusted: dict[ServerTls | ClientTls, bool] = {}
         self._logged: list[str] = []
@@ -59,7 +60,8 @@ class CertificateMonitor:
 
     def describe_peer_expiry(self) -> str:
         """Return which file for peer connections has expired and when, or ""."""
-        return next(iter(_describe_expired(self._read(self._peers))), "")
+        descriptions = _describe_expired(self._read(self._peers))
+        return descriptions[0] if descriptions else ""
 
     def find_problems(self, name: str) -> Iterator[Problem]:
         """Yield the files of the member `name` that near their end, or would fail its restart."""
@@ -102,7 +104,8 @@ class CertificateMonitor:
                 # Files that cannot be loaded give no new context, and the former dates still hold.
                 context = tls.context()
                 settings = tls.settings
-                if tls not in self._known or self._known[tls][0] is not context:
+                known_context, _ = self._known.get(tls, (None, None))
+                if known_context is not context:
                     expiries = read_expiries(settings.cert_file, settings.trusted_ca_file)
                     self._known[tls] = context, expiries
                     self._distrusted[tls] = tls in self._trusted and not _trusts_itself(tls)

@@ -39,6 +39,7 @@ class ConditionLog:
         self._problems = merge_problems(
             problem for problem in problems if problem.name not in OFTEN_CHOSEN
         )
+        # The loop removes the problems that continue, which leaves those that have ended.
         severities = {problem.name: problem.severity for problem in before}
         for problem in self._problems:
             if severities.pop(problem.name, "") != problem.severity:

@@ -104,7 +104,8 @@ async def get_probing(backend: Backend, exchange: Exchange) -> Response:
 
 async def get_checksum(backend: Backend, exchange: Exchange) -> Response:
     """Handle GET /members/hashkv, which peers use to compare their v3 keys up to a revision."""
-    (revision,) = _values(exchange.query, b"revision")[:1] or ("0",)
+    revisions = _values(exchange.query, b"revision")
+    revision = revisions[0] if revisions else "0"
     if not revision.isdecimal() or len(revision) > _REVISION_DIGITS_MAX:
         return wire.text(400, b"invalid revision\n")
     try:
@@ -150,8 +151,8 @@ def show_metrics(text: bytes, accept_encoding: str) -> Response:
 
 def is_gzip_accepted(accept_encoding: str) -> bool:
     """Return whether an Accept-Encoding header allows gzip, parsing it as etcd does."""
-    message = [part.strip() for part in accept_encoding.split(",")]
-    return any(word == "gzip" or word.startswith("gzip;") for word in message)
+    encodings = [part.strip() for part in accept_encoding.split(",")]
+    return any(encoding == "gzip" or encoding.startswith("gzip;") for encoding in encodings)
 
 
 async def get_vars(backend: Backend, exchange: Exchange) -> Response:

@@ -75,7 +75,8 @@ class Health:
         if quota.exceeded:
             alarms.insert(0, (NOSPACE, self._sources.member_id))
         for alarm in alarms:
-            name = ALARM_NAMES.get(alarm[0], "UNKNOWN")
+            kind, _ = alarm
+            name = ALARM_NAMES.get(kind, "UNKNOWN")
             if name not in excluded:
                 log.warning("/health error due to %s", format_alarm(alarm))
                 return f"ALARM {name}"

@@ -43,7 +43,8 @@ class MachineRules:
             readers.append((config.backup_key_file, read_key_file))
         # Only regular files are checked, because a pipe can be read only once.
         self._readers = [(path, read) for path, read in readers if os.path.isfile(path)]
-        self._began_s: float | None = None  # of the pass in progress
+        #: The monotonic time at which the current pass began, or None between passes.
+        self._began_s: float | None = None
         self._found: list[Problem] = []
         self._segment = "", 0  # the path and inode of the log file that is being written
 
@@ -109,8 +110,10 @@ class MachineRules:
             try:
                 read(path)
             except ConfigError as error:
-                # The rest advises a new secret, which the cluster and its backup would not know.
-                cause = f"{self._name} would not restart: {str(error).partition('; ')[0]}"
+                # Drop the error's advice to create a new secret, which the cluster and its backup
+                # would not know.
+                reason, _, _ = str(error).partition("; ")
+                cause = f"{self._name} would not restart: {reason}"
                 yield Problem(Name.DAMAGE, cause, "put the file back, with its owner and mode")
 
     def _check_client_urls(self) -> Iterator[Problem]:
@@ -121,7 +124,9 @@ class MachineRules:
             is_ipv6 = "//localhost:" in url and ("::1", port) in listened
             if (host, port) not in listened and is_ip(host) and not is_ipv6:
                 with suppress(OSError, ValueError):
-                    try:  # the source address fails unless it is this machine's own
+                    try:
+                        # `host` is also the source address, so this raises another OSError,
+                        # without connecting, unless the address belongs to this machine.
                         socket.create_connection((host, int(port)), 1.0, (host, 0)).close()
                     except ConnectionRefusedError:
                         cause = f"{self._name} does not listen at {url}, which it advertises"

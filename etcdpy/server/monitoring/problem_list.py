@@ -6,7 +6,10 @@ from etcdpy.base.problems import Problem
 
 
 class ProblemList:
-    """It is empty until the member serves, because a replay passes through outdated states."""
+    """The problems that the rules have found.
+
+    The list is empty until the member serves, because a replay passes through outdated states.
+    """
 
     def __init__(self) -> None:
         self.rules: list[Callable[[], Iterable[Problem]]] = []

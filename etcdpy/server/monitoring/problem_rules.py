@@ -26,6 +26,8 @@ BRIEF_S: Final = 60.0
 #: How long a missing backup or a backlog must last to be serious.
 LASTING_S: Final = 300.0
 
+#: A follower that lacks more entries than this is far behind the leader.
+_LAG_ENTRIES_MAX: Final = 5000
 _HOUR_S: Final = 3600.0
 _DAY_S: Final = 24 * _HOUR_S
 
@@ -41,7 +43,8 @@ class ProblemRules:
         self._config = config
         self._sources = sources
         self._name = config.name
-        self._began_s: dict[str, float] = {}  # of the states that the last `find` saw
+        #: When each state began that the latest `find` saw, and the same for the `find` before it.
+        self._began_s: dict[str, float] = {}
         self._previous_s: dict[str, float] = {}
         sources.writes.late_s = None  # the start may have waited for a quorum
 
@@ -79,7 +82,7 @@ class ProblemRules:
                 cause = f"{self._name} has no connection to {names[member_id]}"
                 if self._has_lasted(cause, BRIEF_S):
                     yield Problem(Name.NETWORK, cause, _see("network"))
-            elif progress is not None and raft.last_index - progress.match > 5000:
+            elif progress is not None and raft.last_index - progress.match > _LAG_ENTRIES_MAX:
                 cause = f"{names[member_id]} stays far behind the leader"
                 if self._has_lasted(cause, LASTING_S):
                     yield Problem(Name.OVERLOAD, cause, _see("slow-disk"))
@@ -111,8 +114,9 @@ class ProblemRules:
         clocks = self._sources.clocks.differences_ns | {self._sources.member_id: 0}
         for member_id in sorted(clocks.keys() & names.keys()):
             distances = sorted(abs(clocks[member_id] - other) for other in clocks.values())
-            if (off_ns := distances[len(distances) // 2]) > DIFFERENCE_MAX_NS:
-                off = format_duration(round(off_ns / NS_PER_S) * NS_PER_S)
+            median_ns = distances[len(distances) // 2]
+            if median_ns > DIFFERENCE_MAX_NS:
+                off = format_duration(round(median_ns / NS_PER_S) * NS_PER_S)
                 cause = f"the clock of {names[member_id]} differs from the others by {off}"
                 yield Problem(Name.CLOCK, cause, "repair the time synchronisation (NTP)")
 
@@ -122,7 +126,8 @@ class ProblemRules:
         if state not in (*SOUND, State.BACKUP_FAILING) and self._has_lasted("outage", BRIEF_S / 2):
             writes.late_s = None  # the condition is reported instead, and ends without a write
         first_s, last_s = writes.late_s or (0.0, 0.0)
-        # It outlasts cron's interval, but must end, because the clients may have moved elsewhere.
+        # The problem stays for 15 minutes after the last late write, so that a cron job sees it.
+        # It must end even without a fast write, because the clients may have moved elsewhere.
         if last_s - first_s >= BRIEF_S and running_loop().time() - last_s < _HOUR_S / 4:
             cause = f"writes through {self._name} keep timing out or taking too long"
             yield Problem(Name.OVERLOAD, cause, _see("slow-disk"))
@@ -135,9 +140,11 @@ class ProblemRules:
         if shipper.has_other_key:
             cause = f"the backup did not begin with the --backup-key-file of {self._name}"
             yield Problem(Name.BACKUP, cause, remedy)
-        if (wipe := shipper.counters.wipe) and running_loop().time() - wipe[0] < _HOUR_S:
-            cause = f"{status.url} has lost its history, or was not mounted on {self._name}"
-            yield Problem(Name.BACKUP, cause, remedy)
+        if wipe := shipper.counters.wipe:
+            wiped_s, _ = wipe
+            if running_loop().time() - wiped_s < _HOUR_S:
+                cause = f"{status.url} has lost its history, or was not mounted on {self._name}"
+                yield Problem(Name.BACKUP, cause, remedy)
         if not status.is_shipping:
             if shipper.access.is_accessible is False:
                 cause = f"{self._name} cannot use {status.url}, and would fail to ship the backup"
@@ -152,7 +159,8 @@ class ProblemRules:
         if (behind_s := max(status.lag_s, shipper.failing_s)) > BRIEF_S:
             cause = f"the backup is failing or behind, by {behind_s // 60:.0f} min"
             yield Problem(Name.BACKUP, cause, remedy, CRITICAL if behind_s > LASTING_S else WARNING)
-        is_unverified = time.time() - shipper.counters.verified_ms / 1000 > 2 * _DAY_S
+        unverified_s = time.time() - shipper.counters.verified_ms / 1000
+        is_unverified = unverified_s > 2 * _DAY_S
         if is_unverified and self._has_lasted("unverified", 2 * _HOUR_S):
             yield Problem(Name.BACKUP, "the backup has not been read back", remedy, CRITICAL)
 

@@ -71,10 +71,11 @@ def find_descriptor_count() -> int | None:
 
 def descriptors_max() -> int:
     """Return the limit on open file descriptors."""
-    return get_limits(resource.RLIMIT_NOFILE, OPEN_FILES)[0]
+    soft_limit, _ = get_limits(resource.RLIMIT_NOFILE, OPEN_FILES)
+    return soft_limit
 
 
 def virtual_bytes_max() -> int:
     """Return the limit on the virtual memory size."""
-    limit = get_limits(resource.RLIMIT_AS, "Max address space")[0]
-    return _INFINITE if limit == resource.RLIM_INFINITY else limit
+    soft_limit, _ = get_limits(resource.RLIMIT_AS, "Max address space")
+    return _INFINITE if soft_limit == resource.RLIM_INFINITY else soft_limit

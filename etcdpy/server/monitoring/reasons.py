@@ -21,7 +21,8 @@ STALLED: Final = Reason(
     "it cannot write its log, because the disk does not respond",
     f"check that disk, or replace the member; see {MANUAL}/runbooks/slow-disk.md",
 )
-#: Identifies the next remedy in a peer's report, whose manual may have another path.
+#: This prefix identifies `REPAIR_CERTIFICATES` in a peer's report, where the manual's path may
+#: differ.
 RENEW_CERTIFICATES: Final = "renew or repair the certificates"
 REPAIR_CERTIFICATES: Final = f"{RENEW_CERTIFICATES}; see {MANUAL}/runbooks/certificates.md"
 _RECOVER: Final = (

@@ -77,7 +77,8 @@ class Telemetry:
         }
 
     async def hash_kv(self, revision: int) -> Mapping[str, int]:
-        # Its history is known to differ, and an alarm would only stop the others' writes.
+        # A withdrawn member's history is known to differ. Its checksum would only raise an alarm,
+        # which stops the writes of the other members.
         if self.sources.raft.quarantine is not None:
             raise EtcdError(RAFT_INTERNAL, b"etcdserver: this member has withdrawn")
         checksum = await compute_checksum(self.sources.kv_machine, revision)

@@ -198,7 +198,9 @@ ETCD: tuple[Metric[MetricSources], ...] = (
         "etcd_http_failed_total",
         "Counter of handle failures of requests (non-watches), by method (GET/PUT etc.) and"
         " code (400, 500 etc.).",
-        lambda m: {(str(k), name): n for (k, name), n in sorted(m.traffic.failed.items())},
+        lambda m: {
+            (str(code), method): count for (code, method), count in sorted(m.traffic.failed.items())
+        },
         "code",
         "method",
     ),
@@ -206,7 +208,11 @@ ETCD: tuple[Metric[MetricSources], ...] = (
         "etcd_http_successful_duration_seconds",
         "Bucketed histogram of processing time (s) of successfully handled requests"
         " (non-watches), by method (GET/PUT etc.).",
-        lambda m: {k: h for k, h in m.traffic.durations.items() if any(h.counts)},
+        lambda m: {
+            method: durations
+            for method, durations in m.traffic.durations.items()
+            if any(durations.counts)
+        },
         HTTP_BUCKETS,
         "method",
     ),

@@ -112,8 +112,11 @@ def _count_by_code(servers: Sequence[GrpcServer]) -> Values:
     """Return the completed calls by status code."""
     counts: Counter[tuple[str, ...]] = Counter()
     for labels, stats in methods_of(servers):
-        zeros = {} if labels[0].startswith(_RARE) else _ALERTED
-        for code, count in {**zeros, 0: stats.finished, **stats.failed}.items():
+        method, _, _ = labels
+        zeros = {} if method.startswith(_RARE) else _ALERTED
+        # The code 0 is OK.
+        counts_by_code = {**zeros, 0: stats.finished, **stats.failed}
+        for code, count in counts_by_code.items():
             counts[name_of(code), *labels] += count
     return counts
 

@@ -12,7 +12,7 @@ from etcdpy.server.monitoring.metrics.queues import WAITING
 from etcdpy.server.monitoring.metrics.requests import REQUESTS
 from etcdpy.server.monitoring.metrics.v3 import V3
 
-#: Dashboards and alerts depend on their names.
+#: Dashboards and alerts depend on the names of these metrics.
 METRICS = (
     *(*ETCD, *V3, *KEYS, *REQUESTS),
     *(*ETCDPY, *WAITING, *ENGINE, *DISK_SPACE, *HEALING, *BACKUP, *AUDIT),

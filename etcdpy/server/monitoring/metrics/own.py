@@ -192,7 +192,7 @@ ETCDPY: tuple[Metric[MetricSources], ...] = (
     gauge(
         "etcdpy_http_connections",
         "Number of open connections, by listener: client, metrics or peer.",
-        lambda m: {k: s.connection_count for k, s in sorted(m.servers.items())},
+        lambda m: {name: server.connection_count for name, server in sorted(m.servers.items())},
         "listener",
     ),
     gauge(
@@ -352,7 +352,9 @@ ETCDPY: tuple[Metric[MetricSources], ...] = (
     counter(
         "etcdpy_gc_collections_total",
         "Number of Python garbage collections, by generation.",
-        lambda _: {str(g): n["collections"] for g, n in enumerate(gc.get_stats())},
+        lambda _: {
+            str(generation): stats["collections"] for generation, stats in enumerate(gc.get_stats())
+        },
         "generation",
         is_extensive=True,
     ),

@@ -38,7 +38,7 @@ def _client_requests(member: MetricSources) -> Values:
         for version, count in stats.by_version.items():
             counts[version.decode(errors="replace"), kind] += count
         counts["unknown", kind] += stats.started - sum(stats.by_version.values())
-    return +counts
+    return {labels: count for labels, count in counts.items() if count > 0}
 
 
 def _request_durations(member: MetricSources) -> Values:

@@ -18,8 +18,8 @@ def _streams(member: MetricSources) -> int:
     """Return the number of open Watch streams."""
     return sum(
         stats.started - stats.finished - sum(stats.failed.values())
-        for labels, stats in methods_of(member.grpc_servers, with_internal=True)
-        if labels[1] == "etcdserverpb.Watch"
+        for (_, service, _), stats in methods_of(member.grpc_servers, with_internal=True)
+        if service == "etcdserverpb.Watch"
     )
 
 

@@ -161,7 +161,13 @@ async def _find_v3_access(caller: Caller, backend: Backend) -> V3Access:
             return V3Access(has_auth=True, sees_all=False, hidden_users=users.by_name)
     permissions = users.permissions_of(user, auth_revision)
     hidden_users = () if permissions.is_root else users.by_name
-    return V3Access(True, user, permissions.is_root, permissions.readable, hidden_users)
+    return V3Access(
+        has_auth=True,
+        user=user,
+        sees_all=permissions.is_root,
+        readable=permissions.readable,
+        hidden_users=hidden_users,
+    )
 
 
 async def _find_v2_access(caller: Caller, authorizer: Authorizer) -> V2Access:
@@ -180,4 +186,10 @@ async def _find_v2_access(caller: Caller, authorizer: Authorizer) -> V2Access:
         role_names = list(user.roles or ())
     roles = tuple(filter(None, map(authorizer.store.find_permissions, role_names)))
     hidden_users = () if is_root else authorizer.store.peek_user_names()
-    return V2Access(True, name.encode("utf-8", "surrogateescape"), is_root, roles, hidden_users)
+    return V2Access(
+        has_auth=True,
+        user=name.encode("utf-8", "surrogateescape"),
+        sees_all=is_root,
+        roles=roles,
+        hidden_users=hidden_users,
+    )

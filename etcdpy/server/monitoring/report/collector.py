@@ -46,7 +46,8 @@ class _Poll:
 
     task: asyncio.Task[None] | None = None  # the request in flight
     started_s: float = 0.0
-    outcome: Outcome = NO_RESPONSE  # of the last request that ended
+    # The remaining fields describe the last request that has ended.
+    outcome: Outcome = NO_RESPONSE
     ended_s: float = float("-inf")
     history_count: int = 0  # what that request asked for
     took_s: float = 0.0
@@ -112,7 +113,10 @@ class Collector:
 
     def _outcome_of(self, poll: _Poll) -> Outcome:
         age_s = self._loop.time() - poll.ended_s
-        is_usable = age_s < (REQUEST_TIMEOUT_S + poll.took_s if poll.took_s >= WAIT_S else CACHE_S)
+        # A slow peer never responds within a report's wait, so its last outcome is used for longer.
+        is_slow = poll.took_s >= WAIT_S
+        age_max_s = REQUEST_TIMEOUT_S + poll.took_s if is_slow else CACHE_S
+        is_usable = age_s < age_max_s
         return poll.outcome if poll.task is None or is_usable else NO_RESPONSE
 
     async def _update(self, poll: _Poll, peer: Peer, history_count: int) -> None:

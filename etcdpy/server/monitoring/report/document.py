@@ -173,15 +173,16 @@ def _advise_on_space(parts: Sequence[Part], leader: Sample | None) -> list[str]:
     if leader is None or all(alarm.kind != NOSPACE for alarm in leader.alarms):
         return []
     samples = {part.member: part.outcome for part in parts if isinstance(part.outcome, Sample)}
-    if near := [
+    near_quota = [
         member
         for member, sample in samples.items()
         if 0 < DISARM_RATIO * sample.state.quota_bytes <= sample.state.db_bytes
-    ]:
+    ]
+    if near_quota:
         return [
             display_text(
-                f"The data is at or near the quota on {names_of(near)}: delete keys and compact,"
-                f" or raise --quota-backend-bytes; see {MANUAL}/runbooks/free-space.md."
+                f"The data is at or near the quota on {names_of(near_quota)}: delete keys and"
+                f" compact, or raise --quota-backend-bytes; see {MANUAL}/runbooks/free-space.md."
             )
         ]
     voters = [part.member for part in parts if not part.member.is_learner]
@@ -192,14 +193,15 @@ def _advise_on_space(parts: Sequence[Part], leader: Sample | None) -> list[str]:
 
 def _advise_on_v2_quota(parts: Sequence[Part]) -> Iterator[str]:
     """Yield the remedy if members reject v2 writes because of their quota."""
-    if full := [
+    full_members = [
         member
         for member, outcome, _ in parts
         if isinstance(outcome, Sample) and outcome.state.is_over_v2_quota
-    ]:
+    ]
+    if full_members:
         yield display_text(
-            f"The v2 data has reached its quota on {names_of(full)}: delete v2 keys, or raise"
-            f" --quota-bytes or --quota-keys; see {MANUAL}/runbooks/free-space.md."
+            f"The v2 data has reached its quota on {names_of(full_members)}: delete v2 keys, or"
+            f" raise --quota-bytes or --quota-keys; see {MANUAL}/runbooks/free-space.md."
         )
 
 
@@ -235,13 +237,16 @@ def _describe_backup(samples: Sequence[Sample], viewer: Viewer) -> dict[str, Any
     backups = [sample.backup for sample in newest_first if sample.backup is not None]
     if not backups:
         return None
-    backup = max(backups, key=lambda backup: backup.is_shipping)
+    shipping_backups = [backup for backup in backups if backup.is_shipping]
+    backup = shipping_backups[0] if shipping_backups else backups[0]
     if not backup.is_shipping:
         error = "no member that responded is shipping the backup"
+    elif not backup.error:
+        error = ""
+    elif viewer.is_operator:
+        error = display_text(backup.error)
     else:
-        error = backup.error and (
-            display_text(backup.error) if viewer.is_operator else HIDDEN_BACKUP_ERROR
-        )
+        error = HIDDEN_BACKUP_ERROR
     return {
         "url": display_text(backup.url) if viewer.is_operator else "",
         "timeline": display_text(backup.timeline),

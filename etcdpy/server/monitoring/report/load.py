@@ -24,7 +24,7 @@ _CLIENT_LABELS: Final = (
     PREFIX_BYTES_MAX,  # the busiest prefix
 )
 _PREFIX_LABELS: Final = ({V2, V3}, PREFIX_BYTES_MAX)
-#: More than `http.usage.latencies` has.
+#: The most buckets in a peer's histogram, which is more than `http.usage.latencies` uses.
 _BUCKETS_MAX: Final = 256
 #: The range of a duration that counts are divided by.
 _DURATION_MIN_S: Final = 1e-6
@@ -106,7 +106,9 @@ def _read_columns(value: Any, labels: Sequence[set[str] | int]) -> Columns:
     columns = [read_array(column, ROWS_MAX) for column in read_array(value)[:count]]
     if not columns:
         return columns
-    if len(columns) != count or len(set(map(len, columns))) != 1 or not columns[0]:
+    row_count = len(columns[0])
+    is_rectangular = all(len(column) == row_count for column in columns)
+    if len(columns) != count or not is_rectangular or not row_count:
         raise ValueError("a table is incomplete")
     for column, allowed in zip(columns, labels, strict=False):
         if isinstance(allowed, set):

@@ -55,7 +55,9 @@ def describe_period(
     visible = [
         (deletion, member_id) for deletion, member_id in deletions if _can_see(viewer, deletion)
     ]
-    listed = sorted(visible, key=lambda row: importance_of(row[0]))[-query.rows_max :]
+    # Keep the most important deletions, and list the newest of them first.
+    by_importance = sorted(visible, key=lambda row: importance_of(row[0]))
+    listed = by_importance[-query.rows_max :]
     listed.sort(key=lambda row: (row[0].time_ms, row[0].revision), reverse=True)
     fields: dict[str, Any] = {
         "period": {
@@ -78,7 +80,8 @@ def describe_period(
 def _can_see(viewer: Viewer, deletion: Deletion) -> bool:
     if deletion.api == V2:
         # The part that was cut off may name a hidden directory.
-        return viewer.can_see_prefix(V2, deletion.key + b"/_" * deletion.is_truncated)
+        path = deletion.key + b"/_" if deletion.is_truncated else deletion.key
+        return viewer.can_see_prefix(V2, path)
     access = viewer.v3
     return access.sees_all or access.readable.cover(KeyInterval(deletion.key, deletion.range_end))
 
@@ -91,7 +94,8 @@ def _describe(deletion: Deletion, member_id: int, viewer: Viewer) -> dict[str, A
     has_address = is_shown and viewer.can_see_client(ADDRESS, deletion.address.encode(), "")
     client = {"kind": kind, "name": display_text(name), "api": api or None}
     first, last = deletion.first, deletion.last
-    if not first and deletion.api != V2 and deletion.operation != "OneByOne":  # an older release
+    # An older release sends no `first` and `last`. For one v3 request, both are its revision.
+    if not first and deletion.api != V2 and deletion.operation != "OneByOne":
         first = last = deletion.revision
     return {
         "time_ms": deletion.time_ms,
@@ -119,6 +123,7 @@ def _prefix_of(deletion: Deletion) -> bytes:
     prefix = deletion.key
     end = deletion.range_end
     if end != prefix_end(prefix):
-        prefix = prefix[: 0 if end == NO_END else len(commonprefix((prefix, end)))]  # noqa: RUF071
+        shared_bytes = 0 if end == NO_END else len(commonprefix((prefix, end)))  # noqa: RUF071
+        prefix = prefix[:shared_bytes]
     prefix = prefix.partition(b"\0")[0]  # no argument can contain this byte
     return prefix[: prefix.rfind(b"/") + 1] if deletion.api == V2 else prefix

@@ -44,7 +44,7 @@ def check_members(
 def _may_vote(part: Part, parts: Sequence[Part]) -> bool:
     if isinstance(part.outcome, Sample):
         return part.trouble.state not in _NOT_VOTING
-    # It may only be slow, because a leader without a quorum steps down.
+    # A leader without a quorum steps down. While there is one, a silent member may only be slow.
     return has_leader(parts) and part.outcome != UNREACHABLE
 
 

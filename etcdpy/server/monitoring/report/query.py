@@ -38,7 +38,9 @@ class Query(NamedTuple):
         for name, text in ("history", history), ("limit", limit):
             if not (text.isascii() and text.isdigit() and len(text) < 10):
                 raise ValueError(f"{name} must be a whole number that is not negative")
-        since, until, step = (_parse_time(values, name) for name in ("since", "until", "step"))
+        since = _parse_time(values, "since")
+        until = _parse_time(values, "until")
+        step = _parse_time(values, "step")
         if step and step not in dict(RESOLUTIONS_S):
             raise ValueError("step is not the length of a step")
         query = Query.of(int(history), int(limit), values.get("sort", ""), since, until)

@@ -90,7 +90,9 @@ class Reporter:
         return json.dumps(document, separators=(",", ":")).encode()
 
     async def _collect(self, query: Query) -> dict[int, Outcome]:
-        count = query.history_count and min(query.history_count + TRAILING_COUNT, HISTORY_COUNT_MAX)
+        count = 0
+        if query.history_count:
+            count = min(query.history_count + TRAILING_COUNT, HISTORY_COUNT_MAX)
         outcomes = await self.collector.collect(count)
         outcomes[self._sources.member_id] = take_sample(self._sources, self._usage, count)
         return outcomes

@@ -80,7 +80,9 @@ class Readiness(NamedTuple):
 
 
 #: Sent by a diverged member, although it serves. Releases without that state show it as suspended.
-DIVERGED: Final = Readiness("its state has diverged from the majority's; replace it", True)
+DIVERGED: Final = Readiness(
+    "its state has diverged from the majority's; replace it", is_suspended=True
+)
 
 
 class Trouble(NamedTuple):
@@ -164,6 +166,18 @@ class Sample(NamedTuple):
     package_build: str = ""
 
 
+#: The last fields of `Sample`, in order. An older release's array may end before any of them.
+_EXTRA_FIELDS: Final = (
+    "is_compiled",
+    "trouble",
+    "queued",
+    "memory",
+    "old_files",
+    "v2_space",
+    "problems",
+    "package_build",
+)
+
 _Record = TypeVar(
     "_Record",
     State,
@@ -211,15 +225,17 @@ def decode_sample(data: bytes) -> Sample:
     try:
         unpacked = msgpack.unpackb(data, strict_map_key=False)
         # The array has the fields of `Sample` in order. An older release sends fewer of them.
-        state, alarms, matches, backup, load, *newer = read_array(unpacked)
-        readiness, waits, joiners, *newest = newer or (["", False], [], [])
-        recorded_since_ms, deletions, *extras = newest or (0, [])
-        queued = read_array(extras[2], QUEUED_MAX) if len(extras) > 2 else []
-        problems = read_array(extras[6], PROBLEMS_MAX) if len(extras) > 6 else []
-        is_compiled = extras[0] if extras else None
+        state, alarms, matches, backup, load, *after_load = read_array(unpacked)
+        readiness, waits, joiners, *after_joiners = after_load or (["", False], [], [])
+        recorded_since_ms, deletions, *after_deletions = after_joiners or (0, [])
+        extras = dict(zip(_EXTRA_FIELDS, after_deletions, strict=False))
+        queued = read_array(extras.get("queued", []), QUEUED_MAX)
+        problems = read_array(extras.get("problems", []), PROBLEMS_MAX)
+        v2_space = extras.get("v2_space")
+        is_compiled = extras.get("is_compiled")
         if not isinstance(is_compiled, bool | None):
             raise ValueError("the kind of build is not a boolean")
-        package_build = extras[7] if len(extras) > 7 else ""
+        package_build = extras.get("package_build", "")
         if not isinstance(package_build, str):
             raise ValueError("the package's build number is not a string")
         if type(recorded_since_ms) is not int or recorded_since_ms < 0:
@@ -236,11 +252,11 @@ def decode_sample(data: bytes) -> Sample:
             recorded_since_ms,
             [_read_deletion(deletion) for deletion in read_array(deletions, DELETIONS_MAX)],
             is_compiled,
-            _read_record(Trouble, extras[1]) if len(extras) > 1 else Trouble(),
+            _read_record(Trouble, extras["trouble"]) if "trouble" in extras else Trouble(),
             tuple(_read_record(Queued, fields) for fields in queued),
-            _read_record(Memory, extras[3]) if len(extras) > 3 else Memory(),
-            _read_record(OldFiles, extras[4]) if len(extras) > 4 else OldFiles(),
-            _read_record(V2Space, extras[5]) if len(extras) > 5 and extras[5] is not None else None,
+            _read_record(Memory, extras["memory"]) if "memory" in extras else Memory(),
+            _read_record(OldFiles, extras["old_files"]) if "old_files" in extras else OldFiles(),
+            None if v2_space is None else _read_record(V2Space, v2_space),
             tuple(_read_record(Problem, problem) for problem in problems),
             package_build[:TEXT_LENGTH_MAX],
         )
@@ -263,6 +279,7 @@ def _read_record(kind: type[_Record], value: Any) -> _Record:
         raise ValueError(f"the fields of {kind.__name__} have the wrong types")
     for field in fields:
         is_text = isinstance(field, str | bytes)
-        if not (len(field) <= TEXT_LENGTH_MAX if is_text else 0 <= field < _NUMBER_MAX):
+        is_in_range = len(field) <= TEXT_LENGTH_MAX if is_text else 0 <= field < _NUMBER_MAX
+        if not is_in_range:
             raise ValueError(f"a field of {kind.__name__} is out of range")
     return kind._make(fields)

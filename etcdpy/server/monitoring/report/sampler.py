@@ -86,7 +86,7 @@ async def take_past_sample(sources: MetricSources, usage: Usage, query: Query) -
         total.add(step)
         if number % 16 == 15:  # about a millisecond of work
             await sleep(0)
-    return take_sample(sources, usage, 0)._replace(
+    return take_sample(sources, usage, history_count=0)._replace(
         load=load_of(total.snapshot()),
         recorded_since_ms=usage.past.began_ms or usage.deletions.now_ms(),
         deletions=usage.deletions.select(query.since_ms, query.until_ms),
@@ -96,7 +96,7 @@ async def take_past_sample(sources: MetricSources, usage: Usage, query: Query) -
 
 def _list_problems(sources: MetricSources) -> tuple[Problem, ...]:
     sources.problems.refresh()
-    # Older releases need the sample's own fields for these two.
+    # Memory and old data have their own fields in the sample, which older releases also read.
     problems = [
         problem
         for problem in sources.problems.current

@@ -61,8 +61,10 @@ class Part(NamedTuple):
         """The member's condition, as it reports it or as its rejection shows it."""
         if isinstance(self.outcome, Sample):
             return self.outcome.trouble
-        if self.dial_failure is not None and self.dial_failure[0] in REJECTIONS:
-            return Trouble(*explain_rejection(self.member.id, self.dial_failure[0]))
+        if self.dial_failure is not None:
+            cause, _ = self.dial_failure
+            if cause in REJECTIONS:
+                return Trouble(*explain_rejection(self.member.id, cause))
         return Trouble()
 
 
@@ -89,11 +91,12 @@ def describe_situation(
 ) -> Situation:
     """Explain a cluster that keeps `size` voters, or any number if that is 0."""
     samples = [part.outcome for part in parts if isinstance(part.outcome, Sample)]
-    # The leader decides about a joiner, so its reason replaces those of the others.
+    # The leader decides about a joiner. Its sample goes last, so its reason replaces the others.
     samples.sort(key=lambda sample: sample is leader)
     joiners = {joiner.peer_url: joiner for sample in samples for joiner in sample.joiners}
     waits = dict(leader.waits) if leader else {}
-    is_full = 0 < size <= sum(not part.member.is_learner for part in parts)
+    voter_count = sum(not part.member.is_learner for part in parts)
+    is_full = 0 < size <= voter_count
     # A member that is rejected itself sees the same failures on all of its peers.
     if any(sample.trouble.state == State.REJECTED for sample in samples):
         parts = [part._replace(dial_failure=None) for part in parts]
@@ -110,7 +113,8 @@ def describe_situation(
             states[member] = MemberState.UNKNOWN
             late.append(Problem(Name.MEMBER, "", _LATE.format(_name(member))))
         if state is MemberState.DOWN and part.dial_failure and is_operator:
-            detail += f" ({part.dial_failure[1]})"
+            _, failure_text = part.dial_failure
+            detail += f" ({failure_text})"
         rows[member.id] = {
             "is_learner": member.is_learner,
             "state": state.value,
@@ -166,7 +170,8 @@ def _explain(
         state = MemberState.SUSPENDED if outcome.readiness.is_suspended else MemberState.WAITING
         return state, outcome.readiness.reason
     if outcome.trouble.cause:
-        return _explain_serving(member, wait, is_full=is_full)[0], outcome.trouble.cause
+        state, _ = _explain_serving(member, wait, is_full=is_full)
+        return state, outcome.trouble.cause
     if not outcome.state.leader_id:
         wait = "has no leader"
     elif outcome.state.is_apply_stuck:
@@ -177,8 +182,10 @@ def _explain(
 def _explain_absent(
     outcome: str, failure: tuple[Cause, str] | None, wait: str, joiners: Sequence[Joiner]
 ) -> tuple[MemberState, str]:
-    if failure is not None and failure[0] is Cause.NOT_ADMITTED:
-        return MemberState.WAITING, failure[1]
+    if failure is not None:
+        cause, text = failure
+        if cause is Cause.NOT_ADMITTED:
+            return MemberState.WAITING, text
     if joiners:
         return MemberState.WAITING, joiners[0].reason
     is_down = outcome in (UNREACHABLE, NO_RESPONSE)
@@ -236,7 +243,7 @@ def _advise(
             if size and member.is_learner and len(voters) >= size:
                 continue  # the cluster removes a silent standby
             if standby_count and len(voters) == size:
-                standby_count -= 1
+                standby_count -= 1  # a standby will replace this voter, so no advice is needed
             else:
                 yield Name.MEMBER, _advise_on_down(member, size)
     coming_count = sum(member.is_learner and member.is_managed for member in states)

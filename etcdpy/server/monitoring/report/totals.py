@@ -12,7 +12,7 @@ TRAILING_COUNT: Final = 2
 
 
 def describe_totals(parts: Iterable[tuple[float, Totals]]) -> dict[str, float]:
-    """Return the sum of totals, each of which comes after the seconds that it covers."""
+    """Return the summed rates and the latencies. Each part is a duration and its totals."""
     requests = writes = errors = limited = 0.0
     histogram: dict[int, int] = {}
     for duration_s, totals in parts:
