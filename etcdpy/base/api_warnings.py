@@ -37,7 +37,8 @@ def find_open_pattern(read: Collection[str], write: Collection[str]) -> str:
         return "*"
     if "/*" in read or "/*" in write:
         return "/*"
-    return "/" if "/" in read else ""  # a guest may list it recursively
+    # A guest that may read the root can list all keys recursively.
+    return "/" if "/" in read else ""
 
 
 def describe_open_guest(pattern: str) -> str:
@@ -58,5 +59,9 @@ def find_open_api_warnings(
     """Return a warning for each API whose keys are open although an API has authentication."""
     if not has_v2_auth:
         return [V2_IS_OPEN] if has_v3_auth and serves_v2 else []
-    guest = [describe_open_guest(open_guest_pattern)] if serves_v2 and open_guest_pattern else []
-    return guest if has_v3_auth else [*guest, V3_IS_OPEN]
+    warnings: list[str] = []
+    if serves_v2 and open_guest_pattern:
+        warnings.append(describe_open_guest(open_guest_pattern))
+    if not has_v3_auth:
+        warnings.append(V3_IS_OPEN)
+    return warnings

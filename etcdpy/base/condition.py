@@ -26,7 +26,7 @@ class State(StrEnum):
     CUT_OFF = "cut off"  # a peer has a leader, but it has none
     NO_QUORUM = "no quorum"  # it has no leader, and knows of no peer that has one
     FULL = "full"  # its disk has no room
-    READ_ONLY = "read-only"  # it has room, but no quorum has
+    READ_ONLY = "read-only"  # its disk has room, but too few members' disks have for a quorum
     BACKUP_FAILING = "backup failing"  # it serves, but cannot ship the continuous backup
     STANDBY = "standby"  # it is a learner for which the cluster has no seat
     SERVING = "serving"

@@ -15,8 +15,11 @@ NAMESPACES: Final = KUBERNETES_ROOT + b"namespaces/"
 def family_of(key: bytes) -> bytes:
     """Return what the keys of one run share: the top directory, or Kubernetes' namespace.
 
-    The API server deletes for all of its users, so the client says nothing there.
+    Kubernetes' API server deletes for all of its users, so its runs cannot be told apart by client.
     """
     if key.startswith(KUBERNETES_ROOT):
-        return KUBERNETES_ROOT + key.split(b"/")[-1 if key.startswith(NAMESPACES) else -2]
+        # A namespace's own key ends with its name. An object's key ends with NAMESPACE/NAME.
+        parts = key.split(b"/")
+        namespace = parts[-1] if key.startswith(NAMESPACES) else parts[-2]
+        return KUBERNETES_ROOT + namespace
     return key[: key.find(b"/", 1) + 1]

@@ -34,7 +34,11 @@ async def wait_for_lookup(lookup: Lookup) -> list[str]:
 async def resolve(host: str) -> list[str]:
     """Return the IP addresses of a host, with zones as numbers. Raises: socket.gaierror."""
     targets = [address_of(ip, 0).target for ip in await wait_for_lookup(start_lookup(host))]
-    return [f"{at[0]}%{at[3]}" if at[3:] and at[3] else at[0] for at in targets]
+    addresses: list[str] = []
+    for ip, _port, *ipv6_fields in targets:
+        scope_id = ipv6_fields[-1] if ipv6_fields else 0
+        addresses.append(f"{ip}%{scope_id}" if scope_id else ip)
+    return addresses
 
 
 async def dial(

@@ -36,10 +36,11 @@ class _Share(Generic[_T]):
         self.items: deque[tuple[float, _T]] = deque()  # with the time of arrival
         self.parts: dict[Hashable, _Share[_T]] = {}
         self._new: deque[_Share[_T]] = deque()  # the parts that have not had a turn
-        self._served: list[tuple[float, int, _Share[_T]]] = []  # a heap; its uses may be outdated
+        # A heap of the other parts by use. An entry may show less than its part has used by now.
+        self._served: list[tuple[float, int, _Share[_T]]] = []
         self._floor = 0.0  # the use at which a new part begins
         self._turn_count = 0  # breaks ties in the heap
-        self._is_new_chosen = False
+        self._is_new_chosen = False  # whether the last turn went to a part from `_new`
         self._lead = 0.0  # how much more the new parts have used than the others, while both wait
 
     def find(self, key: Hashable, is_quiet: bool) -> "_Share[_T]":
@@ -64,9 +65,10 @@ class _Share(Generic[_T]):
         while True:
             if not (new and served):
                 self._lead = 0.0
-            # Both groups get equal use, so that a stream of new connections starves no other.
-            is_due = self._lead < 0 or (not self._lead and not self._is_new_chosen)
-            if new and (is_due or not served):
+            # New and served parts get equal use, so that a stream of new connections starves no
+            # other. While their use is equal, the two groups alternate.
+            is_new_due = self._lead < 0 or (not self._lead and not self._is_new_chosen)
+            if new and (is_new_due or not served):
                 part = new.popleft()
                 if part.count:
                     self._is_new_chosen = True
@@ -82,7 +84,8 @@ class _Share(Generic[_T]):
                     self._floor = used
                     self._is_new_chosen = False
                     return part
-                heappop(served)  # all others have used as much, so there is nothing to remember
+                # The part is empty and has used the least, so its use need not be remembered.
+                heappop(served)
             check_balance(not part.items, "a fair queue")
             del self.parts[part.key]
 
@@ -104,7 +107,8 @@ class FairQueue(Generic[_T]):
     def add(self, client: Hashable, connection: Hashable, item: _T, is_quiet: bool = True) -> None:
         """Queue an item. Pass one `connection`, such as None, to keep a client's items in order.
 
-        A connection that is known to be busy passes no other when it begins to wait.
+        Pass `is_quiet=False` for a connection that is known to be busy. It then gets no priority
+        when it begins to wait.
         """
         of_client = self._all.find(client, is_quiet=True)
         of_connection = of_client.find(connection, is_quiet)
@@ -150,6 +154,7 @@ class FairQueue(Generic[_T]):
         share = self._all
         for key in (client, connection):
             part = share.parts.get(key) or _Share(key)
+            # The average is `share.count / len(share.parts)`, here without the division.
             if share.count and 2 * (part.count + 1) * len(share.parts) <= share.count:
                 return False
             share = part

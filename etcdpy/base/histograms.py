@@ -56,6 +56,7 @@ class Histogram:
             if value > 0:
                 self.total += value
             return
+        # The slot is the number of times that the first bound must double to reach the value.
         slot = ((value - 1) // self._first).bit_length()
         self.counts[slot if slot < self._last else self._last] += 1  # `min` is five times as slow
         self.total += value

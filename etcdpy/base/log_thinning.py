@@ -4,7 +4,7 @@ import logging
 from dataclasses import dataclass
 from typing import Final
 
-#: So many lines about one subject are all logged, for an operator who tries by hand.
+#: The first this many lines about a subject are all logged, so that manual attempts show up.
 BURST_COUNT: Final = 10
 #: After those, one is logged per interval. An interval without any allows a new burst.
 LOG_INTERVAL_S: Final = 60.0
@@ -44,7 +44,8 @@ class LogThinner:
             self._log_omitted(old, self._series.pop(old))
         if subject not in self._series and len(self._series) >= SUBJECTS_COUNT_MAX:
             subject = "other failures"
-        series = self._series[subject] = self._series.pop(subject, _Series())
+        series = self._series.pop(subject, _Series())
+        self._series[subject] = series  # inserting it again moves it to the end
         series.seen_s = now_s
         if series.logged_count >= burst_count and now_s - series.logged_s < self._interval_s:
             series.omitted_count += 1

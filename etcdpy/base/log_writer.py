@@ -190,7 +190,8 @@ class BackgroundFile(io.RawIOBase):
                 line = self._explain(
                     dropped_count, self._failure or "the output was not read in time"
                 )
-                self._write_all(b"\n" * self._is_torn + line.encode("utf-8", "replace"))
+                line_break = b"\n" if self._is_torn else b""
+                self._write_all(line_break + line.encode("utf-8", "replace"))
                 self._reported_count = batch.dropped_count
                 before = self._written_bytes
             data = b"".join(batch.pieces)
@@ -214,7 +215,8 @@ class BackgroundFile(io.RawIOBase):
             except BlockingIOError:  # another user of the terminal or pipe made it non-blocking
                 room = select.poll()
                 room.register(self._handle, select.POLLOUT)
-                if room.poll()[0][1] & select.POLLNVAL:  # macOS cannot poll a terminal
+                _, events = room.poll()[0]
+                if events & select.POLLNVAL:  # macOS cannot poll a terminal
                     time.sleep(_RETRY_INTERVAL_S)
                 continue
             self._written_bytes += count
@@ -225,7 +227,8 @@ class BackgroundFile(io.RawIOBase):
         """Count as dropped each piece that does not end within the first `written_bytes`."""
         for piece in pieces:
             written_bytes -= len(piece)
-            self.backlog.drop(written_bytes < 0)
+            if written_bytes < 0:
+                self.backlog.drop(1)
 
 
 def open_text(file: BackgroundFile, encoding: str = "utf-8") -> TextIO:

@@ -270,11 +270,12 @@ def render(text: str) -> str:
         f"{_ROOT_LOGGER}.log", logging.WARNING, __file__, 0, text, None, None
     )
     formatters = [handler.formatter for handler in _handlers() if handler.formatter]
-    return (formatters or [CapnslogFormatter()])[0].format(record) + "\n"
+    formatter = formatters[0] if formatters else CapnslogFormatter()
+    return formatter.format(record) + "\n"
 
 
 def mark_fatal(text: str) -> None:
-    """Write only the JSON line of a fatal exit, for one that is explained at a lower level."""
+    """Write only the JSON line of a fatal exit whose explanation is logged at a lower level."""
     name = f"{_ROOT_LOGGER}.etcdmain"
     for handler in _handlers():
         handler.write_fatal(
@@ -335,7 +336,7 @@ class CapnslogFormatter(BareFormatter):
             line = f"raft{time.strftime('%Y/%m/%d %H:%M:%S', local)} {level}: {message}"
         else:
             stamp = time.strftime("%Y-%m-%d %H:%M:%S", local)
-            micros = int(record.created % 1 * 1_000_000)
+            micros = int((record.created % 1) * 1_000_000)
             letter = _LETTERS.get(record.levelno, "I")
             line = f"{stamp}.{micros:06d} {letter} | {part}: {message}"
         return line.encode("utf-8", "backslashreplace").decode()
@@ -387,4 +388,6 @@ def _iso_time(seconds: float) -> str:
     local = time.localtime(seconds)
     zone = time.strftime("%z", local)
     stamp = time.strftime("%Y-%m-%dT%H:%M:%S", local)
-    return f"{stamp}.{int(seconds % 1 * 1000):03d}{'Z' if zone == '+0000' else zone}"
+    millis = int((seconds % 1) * 1000)
+    suffix = "Z" if zone == "+0000" else zone
+    return f"{stamp}.{millis:03d}{suffix}"

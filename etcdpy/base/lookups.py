@@ -25,7 +25,7 @@ HOSTS_PATH: Final = "/etc/hosts"
 _HOST_NAME: Final = r"(?ai)(?:[\w-]{1,63}\.)*[\w-]{1,63}\.?"
 #: What the C library would read as an IPv4 address, in any base.
 _NUMERIC: Final = r"(?ai)(?:(?:\d+|0x[\da-f]*)(?:\.|\Z))+"
-#: Abbreviations such as `127.1` and `0`, which Go rejects, have only one meaning.
+#: Go rejects abbreviations such as `127.1` and `0`. We accept them, because they are unambiguous.
 _ABBREVIATED: Final = r"(?a)(?:(?:0|[1-9]\d*)(?:\.|\Z)){1,3}"
 
 
@@ -115,13 +115,14 @@ def start_query(query: Callable[[str], list[str]], argument: str) -> Lookup:
 
 def start_lookup(host: str) -> Lookup:
     """Start looking up the IP addresses of a host. An empty host is this machine, as in Go."""
-    if not host or is_ip(host.partition("%")[0] if ":" in host else host):
+    without_zone = host.partition("%")[0] if ":" in host else host
+    if not host or is_ip(without_zone):
         return Lookup().run(lambda: [host or "127.0.0.1"])
     with suppress(UnicodeError):
         name = host if host.isascii() else host.encode("idna").decode()
         if is_host_name(name) or re.fullmatch(_ABBREVIATED, name):
             return start_query(_query_addresses, name)
-    return Lookup().run(list)
+    return Lookup().run(list)  # `list()` finds nothing, so the result is "no such host"
 
 
 def is_host_name(text: str) -> bool:

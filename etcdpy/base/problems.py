@@ -41,7 +41,7 @@ class Name(StrEnum):
     OPEN_GUEST = "open-guest"
 
 
-#: Some teams choose these, so they stay out of the places that cannot accept a warning.
+#: Some teams choose these on purpose, so they are left out wherever `--accept` cannot hide them.
 OFTEN_CHOSEN: Final = (Name.OPEN_API, Name.OPEN_GUEST)
 SPLIT_REMEDY: Final = f"stop the wrong cluster; see {MANUAL}/runbooks/two-clusters.md"
 

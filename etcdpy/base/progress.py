@@ -22,6 +22,7 @@ def say(text: str) -> None:
     try:
         print(printable(text), flush=True)
     except BrokenPipeError:
+        # Discard all further output, so that the flush at exit does not fail too.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
 
 

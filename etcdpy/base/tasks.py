@@ -101,7 +101,7 @@ def supervising(loop: asyncio.AbstractEventLoop) -> Iterator[None]:
 
 def is_fatal(context: dict[str, Any]) -> bool:
     """Return whether the argument of a loop's exception handler describes a fatal failure."""
-    # A callback that failed may not have scheduled its successor.
+    # A failed callback ("handle") is fatal too, because it may not have scheduled its successor.
     return context.get("exception") is not None and ("task" in context or "handle" in context)
 
 

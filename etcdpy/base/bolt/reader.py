@@ -17,6 +17,9 @@ from etcdpy.base.go.gotext import go_value
 _PAGE_SIZES: Final = tuple(1 << power for power in range(9, 17))
 #: Deeper than any valid tree, so reaching it means that the pages form a cycle.
 _DEPTH_MAX: Final = 64
+#: Positions of fields in `pages.META_BODY`.
+_META_PAGE_SIZE: Final = 2
+_META_TRANSACTION_ID: Final = 8
 
 
 class BoltFile:
@@ -32,7 +35,7 @@ class BoltFile:
             self._page_bytes = page_bytes
             # This is the size of the pages in use. The file may be longer.
             self.size_bytes = page_bytes * page_count
-            self.buckets = dict(self._walk(root, b"", 1))  # sorted by name
+            self.buckets = dict(self._walk(root, low=b"", step=1))  # sorted by name
         except BaseException:
             self._file.close()
             raise
@@ -45,11 +48,11 @@ class BoltFile:
 
     def items(self, bucket: bytes, low: bytes = b"") -> Iterator[tuple[bytes, bytes]]:
         """Yield a bucket's entries from the key `low` on, or nothing if it does not exist."""
-        return self._items(bucket, low, 1)
+        return self._items(bucket, low, step=1)
 
     def find_last_key(self, bucket: bytes) -> bytes | None:
         """Return the highest key of a bucket, or None if it has no entries."""
-        return next((key for key, _ in self._items(bucket, b"", -1)), None)
+        return next((key for key, _ in self._items(bucket, low=b"", step=-1)), None)
 
     def _items(self, bucket: bytes, low: bytes, step: int) -> Iterator[tuple[bytes, bytes]]:
         value = self.buckets.get(bucket)
@@ -70,7 +73,7 @@ class BoltFile:
         metas = [meta for offset in (0, *_PAGE_SIZES) if (meta := self._meta(offset)) is not None]
         if not metas:
             raise ValueError("not an etcd database")
-        return max(metas, key=lambda meta: meta[8])
+        return max(metas, key=lambda meta: meta[_META_TRANSACTION_ID])
 
     def _meta(self, offset: int) -> tuple[int, ...] | None:
         """Return the fields of the meta page at `offset`, or None if there is no valid one."""
@@ -82,7 +85,8 @@ class BoltFile:
         (checksum,) = pages.CHECKSUM.unpack_from(data, size)
         is_ours = meta[:2] == (pages.MAGIC, pages.VERSION)
         is_valid = is_ours and checksum == pages.checksum_of(data[:size])
-        return meta if is_valid and offset in (0, meta[2]) else None
+        # Only the first two pages of a file are meta pages.
+        return meta if is_valid and offset in (0, meta[_META_PAGE_SIZE]) else None
 
     def _walk(
         self, number: int, low: bytes, step: int, depth: int = 0
@@ -112,7 +116,8 @@ class BoltFile:
 
 def _item_offsets(page: bytes, offset: int) -> range:
     """Return the offsets of a page's item headers. `offset` is the page's, for error messages."""
-    end = PAGE.size + ITEM_BYTES * PAGE.unpack_from(page)[2]
+    _, _, item_count, _ = PAGE.unpack_from(page)
+    end = PAGE.size + ITEM_BYTES * item_count
     if end > len(page):
         raise ValueError(f"the page at offset {offset} is truncated")
     return range(PAGE.size, end, ITEM_BYTES)
@@ -124,7 +129,7 @@ def _children(page: bytes, offset: int, low: bytes) -> list[int]:
     for item in _item_offsets(page, offset):
         position, key_size, child = pages.BRANCH_ITEM.unpack_from(page, item)
         if low and page[item + position : item + position + key_size] <= low:
-            children.clear()
+            children.clear()  # the earlier children have only keys below `low`
         children.append(child)
     return children
 

@@ -82,9 +82,9 @@ def pages_of(buckets: Buckets, layout: Layout) -> Iterator[bytes]:
             pages.MAGIC,
             pages.VERSION,
             PAGE_BYTES,
-            0,
+            0,  # flags
             layout.root,
-            0,
+            0,  # the sequence of the root bucket
             _NO_FREELIST,
             layout.page_count,
             transaction,
@@ -94,7 +94,7 @@ def pages_of(buckets: Buckets, layout: Layout) -> Iterator[bytes]:
         yield page.ljust(PAGE_BYTES, b"\0")
     writer = _Writer()
     for name in sorted(buckets):
-        yield from writer.write_bucket(name, buckets[name](), 0)
+        yield from writer.write_bucket(name, buckets[name](), flags=0)
     yield from writer.write_root()
     if Layout(writer.root, writer.next_page) != layout:
         raise ValueError(f"the file has {writer.next_page} pages instead of {layout.page_count}")
@@ -110,7 +110,7 @@ class _Writer:
 
     def __init__(self) -> None:
         self.next_page = _FIRST_PAGE
-        self.root = 0  # of the last tree
+        self.root = 0  # the root page of the bucket that was written last
         self._buckets: list[Item] = []  # the entries of the root bucket
         self._level: list[_Child] = []  # the pages of the tree level that is being written
 
@@ -136,7 +136,7 @@ class _Writer:
         yield from self._branches(name)
 
     def measure_bucket(self, name: bytes, parts: SizeBatches) -> Iterator[bytes]:
-        """Allocate the pages that `write_bucket` would. The pieces only mark steps."""
+        """Allocate the pages that `write_bucket` would. It yields only to pause the work."""
         count = first_key_size = 0
         size = empty_size = PAGE.size
         for part in parts:
@@ -162,7 +162,8 @@ class _Writer:
             size = PAGE.size
             for at, child in enumerate(children):
                 need = ITEM_BYTES + len(child.key)
-                # etcd fails on deletion if a branch has only one child.
+                # etcd fails on deletion if a branch has only one child, so a split must leave
+                # at least two children on each side.
                 if size + need > PAGE_BYTES and begin + 1 < at < len(children) - 1:
                     yield self._branch(children[begin:at], size)
                     begin = at

@@ -57,6 +57,7 @@ def _parse_ns(text: str, units_ns: dict[str, int]) -> int:
             raise ValueError(f"time: missing unit in duration {go_quote(text)}")
         if unit not in units_ns:
             raise ValueError(f"time: unknown unit {go_quote(unit)} in duration {go_quote(text)}")
+        # Compute in fixed point, with `_DIGITS_MAX` decimal places, so that no precision is lost.
         digits = whole[-_DIGITS_MAX:] + fraction[:_DIGITS_MAX].ljust(_DIGITS_MAX, "0")
         total_ns += int(digits) * units_ns[unit] // 10**_DIGITS_MAX
     if total_ns > INT64_MAX:

@@ -8,7 +8,8 @@ import os
 import re
 from typing import Final
 
-#: The failed attempts at a host's addresses are combined into one error without a number.
+#: The failed attempts at a host's addresses are combined into one error, which has their error
+#: numbers only in its text.
 _NUMBER_IN_TEXT: Final = re.compile(r"\[Errno (\d+)\]")
 #: What Python adds to OpenSSL's description: `[SSL: NAME] text (_ssl.c:1000)`.
 _SSL_DETAILS: Final = re.compile(r"^\[[\w: ]+\] | \(_ssl\.c:\d+\)$")
@@ -16,7 +17,7 @@ _SSL_DETAILS: Final = re.compile(r"^\[[\w: ]+\] | \(_ssl\.c:\d+\)$")
 _SSL_CONFIG_ERROR: Final = re.compile(
     r"\[CONF\b|.*(system default config|library has no ciphers)|unknown error .*_ssl\.c"
 )
-#: By the name of a class or base class, so that no library has to be imported.
+#: The texts of errors, by the name of a class or base class, so that no library has to be imported.
 _FIXED_TEXTS: Final = {
     "TimeoutError": "i/o timeout",
     "MemoryError": "out of memory",

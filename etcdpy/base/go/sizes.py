@@ -1,5 +1,7 @@
 """Formats sizes as etcdctl does."""
 
+_UNITS = ("B", "kB", "MB", "GB", "TB", "PB", "EB")
+
 
 def size_text(size: int) -> str:
     """Format a size in bytes, for example as `8.2 kB` or `20 kB`."""
@@ -7,8 +9,9 @@ def size_text(size: int) -> str:
         return f"{size} B"
     value = float(size)
     unit = 0
-    while value >= 1000 and unit < 6:
+    while value >= 1000 and unit < len(_UNITS) - 1:
         value = value / 1000
         unit = unit + 1
-    value = int(value * 10 + 0.5) / 10
-    return f"{value:.{1 if value < 10 else 0}f} {('B', 'kB', 'MB', 'GB', 'TB', 'PB', 'EB')[unit]}"
+    value = int(value * 10 + 0.5) / 10  # rounds halves up, unlike `round`
+    decimals = 1 if value < 10 else 0
+    return f"{value:.{decimals}f} {_UNITS[unit]}"

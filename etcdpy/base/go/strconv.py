@@ -51,7 +51,8 @@ def parse_int(text: str, base: int = 0) -> int:
     """Parse a signed 64-bit integer, with `base` as in `parse_uint`. Raises: StrconvError."""
     is_negative = text.startswith("-")
     value = _parse_digits(text[1:] if is_negative else text.removeprefix("+"), base)
-    if value is None or value > INT64_MAX + is_negative:
+    magnitude_max = INT64_MAX + 1 if is_negative else INT64_MAX
+    if value is None or value > magnitude_max:
         raise StrconvError("ParseInt", text, is_out_of_range=value is not None)
     return -value if is_negative else value
 
@@ -68,6 +69,7 @@ def _parse_digits(text: str, base: int) -> int | None:
         else:
             base = 8 if digits.startswith("0") else 10
         digits = digits.replace("_", "")
+    # `strip` leaves something only if a character is not a digit of this base.
     if not digits or digits.strip(_DIGITS[:base]):
         return None
     return int(digits.lstrip("0")[: _DIGITS_MAX + 1] or "0", base)

@@ -121,7 +121,8 @@ def _escape(text: str, safe: str) -> str:
 def split_url(text: str) -> tuple[Url, str]:
     """Split any URL into its parts and its path. Raises: UrlError with Go's message."""
     if plain := _PLAIN_URL.fullmatch(text):  # saves a quarter of an embedded member's start-up
-        return Url(plain[1], None, plain[2], None, ""), ""
+        scheme, host = plain.groups()
+        return Url(scheme, userinfo=None, host=host, query=None, fragment=""), ""
     body, _, fragment = text.partition("#")
     try:
         url, path = _split_body(body)
@@ -176,7 +177,8 @@ def _split_authority(text: str) -> tuple[str | None, str]:
     if not set(user) <= _USERINFO:
         raise ValueError("net/url: invalid userinfo")
     # The first colon separates user and password. Any other colon is escaped.
-    return ":".join(_escape(_unescape(part), "$&+,;=~") for part in user.split(":", 1)), host
+    parts = [_escape(_unescape(part), "$&+,;=~") for part in user.split(":", 1)]
+    return ":".join(parts), host
 
 
 def _parse_host(text: str) -> str:

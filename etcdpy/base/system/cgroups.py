@@ -18,19 +18,20 @@ def directories(controller: str, root: Path) -> Iterator[Path]:
         mounts = (root / "proc/self/mountinfo").read_text().splitlines()
     except OSError:
         return
-    inside: dict[bool, str] = {}  # cgroup path, keyed by whether it is cgroup v1
+    own_paths: dict[bool, str] = {}  # cgroup path, keyed by whether it is cgroup v1
     for line in groups:
         _, controllers, path = line.split(":", 2)
         if not controllers or controller in controllers.split(","):
-            inside[bool(controllers)] = path
+            own_paths[bool(controllers)] = path
     for line in mounts:
         mount, _, system = line.partition(" - ")
         kind, _, options = system.split(" ", 2)
         is_v1 = kind == "cgroup" and controller in options.split(",")
-        if not (is_v1 or kind == "cgroup2") or is_v1 not in inside:
+        if not (is_v1 or kind == "cgroup2") or is_v1 not in own_paths:
             continue
         # A container's mount may be rooted at its own cgroup, which is listed by its host path.
-        _, _, _, begin, point, *_ = mount.split(" ")
-        steps = (inside[is_v1] + "/").removeprefix(begin.rstrip("/") + "/").strip("/").split("/")
+        _, _, _, mount_root, mount_point, *_ = mount.split(" ")
+        relative_path = (own_paths[is_v1] + "/").removeprefix(mount_root.rstrip("/") + "/")
+        steps = relative_path.strip("/").split("/")
         for depth in range(len(steps) + 1):
-            yield root.joinpath(point.lstrip("/"), *steps[:depth])
+            yield root.joinpath(mount_point.lstrip("/"), *steps[:depth])

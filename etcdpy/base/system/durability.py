@@ -19,7 +19,8 @@ def fsync(handle: int) -> None:
         try:
             fcntl.fcntl(handle, fcntl.F_FULLFSYNC)
         except OSError as error:
-            if error.errno not in _UNSUPPORTED:  # a second attempt could hide a lost write
+            # After a real I/O error, falling back to `os.fsync` could hide a lost write.
+            if error.errno not in _UNSUPPORTED:
                 raise
         else:
             return

@@ -45,10 +45,11 @@ def _list_shares() -> list[str]:
         fields = line.split()
         if len(fields) < 3 or fields[0].startswith("#"):
             continue
-        file_system = fields[2].partition(".")[0]
-        options = fields[3].split(",") if len(fields) > 3 else []
+        _device, escaped_mount_point, full_type, *optional_fields = fields
+        file_system = full_type.partition(".")[0]
+        options = optional_fields[0].split(",") if optional_fields else []
         is_share = file_system in _NETWORK_TYPES or "_netdev" in options
         if is_share and "noauto" not in options:
-            mount_point = _ESCAPE.sub(lambda escape: chr(int(escape[1], 8)), fields[1])
+            mount_point = _ESCAPE.sub(lambda escape: chr(int(escape[1], 8)), escaped_mount_point)
             mount_points.append(os.path.normpath(mount_point))
     return mount_points

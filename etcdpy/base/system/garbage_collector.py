@@ -32,7 +32,7 @@ _BLOCK_S = 2e-7
 
 class _Collector:
     is_claimed = False  # process-wide, like the collector itself
-    has_frozen = False  # since `collect_all` or `freeze_baseline`
+    has_frozen = False  # whether objects were frozen since `collect_all` or `freeze_baseline`
     untrack: Callable[[object], object] | None = None
 
 
@@ -97,7 +97,7 @@ def collect_unfrozen(cpu_clock: Callable[[], float]) -> None:
 
 
 def freeze_baseline() -> int:
-    """Free the cycles that are not frozen, and return how many objects that were.
+    """Free the cycles that are not frozen, and return the number of objects in them.
 
     The rest is frozen, and no longer counts for `has_frozen_since_full`.
     """

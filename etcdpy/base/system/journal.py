@@ -14,7 +14,8 @@ _ERROR_PRIORITY: Final = 3
 
 
 def is_journal(stream: TextIO | None) -> bool:
-    """Return whether the journal reads `stream`. A redirected child inherits the variable too."""
+    """Return whether the journal reads `stream`."""
+    # A child whose output is redirected inherits the variable too, so the file must be compared.
     identity = os.environ.get("JOURNAL_STREAM")
     if not identity or stream is None:
         return False
@@ -27,7 +28,7 @@ def is_journal(stream: TextIO | None) -> bool:
 
 def with_priority(text: str, priority: int) -> str:
     """Prefix each line with a syslog priority, which the journal removes."""
-    return "\n".join(line and f"<{priority}>{line}" for line in text.split("\n"))
+    return "\n".join(f"<{priority}>{line}" if line else "" for line in text.split("\n"))
 
 
 def print_failure(text: str, stream: TextIO, end: str = "\n") -> None:

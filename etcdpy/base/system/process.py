@@ -64,7 +64,8 @@ def get_limits(kind: int, name: str) -> tuple[int, int]:
     # A seccomp filter may block `prlimit`, because the same system call also sets limits.
     except OSError:
         lines = Path("/proc/self/limits").read_text().splitlines()
-        words = next(line for line in lines if line.startswith(name)).removeprefix(name).split()
+        limit_line = next(line for line in lines if line.startswith(name))
+        words = limit_line.removeprefix(name).split()
         soft, hard = (
             resource.RLIM_INFINITY if word == "unlimited" else int(word) for word in words[:2]
         )

@@ -22,4 +22,5 @@ def find_shares() -> Shares:
     total_bytes = TOTAL_BYTES_MAX
     if usable_bytes is not None:
         total_bytes = min(total_bytes, int(usable_bytes * _SHARE))
-    return Shares(total_bytes // 3, total_bytes - total_bytes // 3)
+    request_bytes = total_bytes // 3
+    return Shares(request_bytes, total_bytes - request_bytes)

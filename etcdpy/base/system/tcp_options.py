@@ -17,13 +17,14 @@ with suppress(ImportError):  # the async client also runs on Windows, and needs 
 
 #: The idle time before the first probe, and the interval between probes, as in Go.
 KEEPALIVE_S = 30
-#: The same for an outgoing connection, and how many probes may be lost, which is macOS's default.
+#: The idle time and the interval between probes for an outgoing connection.
 _SERVER_PROBE_S = 5
+#: How many probes of an outgoing connection may be lost. This is macOS's default.
 _SERVER_PROBES_MAX = 8
 #: A client that has closed its side of the connection, as `nc -N` does, may still be reading. If
 #: the server has not begun its request after this time, the client is taken to have left.
 HALF_CLOSE_WAIT_S = 5
-#: The same for a reset, which a client also causes if it sends a request and closes at once.
+#: The wait after a reset, which a client also causes if it sends a request and closes at once.
 RESET_WAIT_S = 0.5
 
 
@@ -32,10 +33,12 @@ def _find_keepalive_options() -> tuple[int, ...]:
     # Some Python builds for Linux lack the constants. They are the same on every architecture.
     idle, interval = (4, 5) if sys.platform == "linux" else (0, 0)
     idle = getattr(socket, "TCP_KEEPIDLE", getattr(socket, "TCP_KEEPALIVE", idle))
-    return tuple(filter(None, (idle, getattr(socket, "TCP_KEEPINTVL", interval))))
+    interval = getattr(socket, "TCP_KEEPINTVL", interval)
+    return tuple(option for option in (idle, interval) if option)
 
 
 _KEEPALIVE_OPTIONS = _find_keepalive_options()
+#: 0 if the platform lacks the option. 25 is its number on Linux.
 _NOTSENT_LOWAT: int = getattr(socket, "TCP_NOTSENT_LOWAT", 25 if sys.platform == "linux" else 0)
 _MACOS_SO_NWRITE = 0x1024
 _LINUX_TCP_KEEPCNT = 6
@@ -71,6 +74,7 @@ def has_server_vanished(connection: socket.socket) -> bool:
     """
     with suppress(OSError):
         if sys.platform == "linux":
+            # The fourth byte of `struct tcp_info` is `tcpi_probes`.
             *_, probes = connection.getsockopt(socket.IPPROTO_TCP, _LINUX_TCP_INFO, 4)
             return probes > 0
     return False

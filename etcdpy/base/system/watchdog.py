@@ -51,12 +51,13 @@ _WATCHDOG: Final = _Watchdog()
 def start_watchdog() -> None:
     """Notify the watchdog from now on, if systemd has enabled it for this process."""
     limit_us = os.environ.get("WATCHDOG_USEC", "")
-    own = str(os.getpid())
-    if not (limit_us.isdecimal() and int(limit_us)) or os.environ.get("WATCHDOG_PID", own) != own:
+    own_pid = str(os.getpid())
+    has_limit = limit_us.isdecimal() and int(limit_us) > 0
+    if not has_limit or os.environ.get("WATCHDOG_PID", own_pid) != own_pid:
         return
     _WATCHDOG.interval_s = int(limit_us) / 1e6 * _INTERVAL_SHARE
     faulthandler.enable(_STDERR)  # systemd kills with SIGABRT, and the stacks show what hung
-    # No thread runs while the interpreter frees a large store on exit.
+    # Disable the watchdog on exit: no thread runs while the interpreter frees a large store.
     atexit.register(send_to_systemd, b"WATCHDOG_USEC=0")
     threading.Thread(target=_WATCHDOG.run, name="watchdog", daemon=True).start()
 
@@ -91,7 +92,7 @@ async def watched(work: Awaitable[_T]) -> _T:
 
 
 def _is_waiting_for_disk() -> bool:
-    """Return whether any thread does so. The loop may be waiting for that thread or its lock."""
+    """Return whether any thread waits for a disk. The loop may wait for that thread or its lock."""
     with suppress(OSError):
         return any(map(_is_in_disk_wait, Path("/proc/self/task").iterdir()))
     return False
@@ -99,7 +100,8 @@ def _is_waiting_for_disk() -> bool:
 
 def _is_in_disk_wait(thread: Path) -> bool:
     with suppress(OSError):  # the thread may have ended
-        state = (thread / "stat").read_bytes().rpartition(b") ")[2][:1]
+        _, _, after_name = (thread / "stat").read_bytes().rpartition(b") ")
+        state = after_name[:1]
         # Devices, frozen file systems and NFS wait uninterruptibly. FUSE does not.
         return state == b"D" or (thread / "wchan").read_bytes() == b"request_wait_answer"
     return False

@@ -62,7 +62,8 @@ def escape_in_pieces(text: bytes) -> Iterator[bytes]:
 def _find_boundary(text: bytes, near: int) -> int:
     """Return an offset at or just before `near` that is not inside a valid UTF-8 sequence."""
     for at in range(near, near - 4, -1):
-        if at >= len(text) or text[at] & 0xC0 != 0x80:
+        # A continuation byte has the bits 10xxxxxx.
+        if at >= len(text) or (text[at] & 0xC0) != 0x80:
             return at
     return near  # no sequence has four continuation bytes
 
@@ -121,7 +122,11 @@ def _float(value: float) -> str:
     # Floats from 1e16 on have no fractional part.
     digits = mantissa.replace(".", "")
     power = int(exponent)
-    plain = digits.ljust(power + 1, "0") if power > 0 else "0." + "0" * (-power - 1) + digits
+    if power > 0:
+        plain = digits.ljust(power + 1, "0")
+    else:
+        leading_zeros = "0" * (-power - 1)
+        plain = "0." + leading_zeros + digits
     return "-" + plain if value < 0 else plain
 
 
