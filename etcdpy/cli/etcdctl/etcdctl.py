@@ -41,7 +41,8 @@ def run(words: Sequence[str]) -> int:
         options, arguments = parse_flags(words, flags_of(command))
     except FlagError as error:
         if command.name == "cluster status" and "--check" in words:
-            print(f"UNKNOWN: {error} [usage]")  # the usual exit code would be a mere warning
+            # A monitoring system reads the usual exit code 1 as a warning, and 3 as unknown.
+            print(f"UNKNOWN: {error} [usage]")
             return BAD_INPUT
         unknown = str(error).removeprefix("unknown flag: ")
         known = [flag.name for flag in flags_of(command)]
@@ -97,7 +98,7 @@ def _reject_command(word: str, words: Sequence[str]) -> int:
     text = f'unknown command {go_quote(word)} for "etcdctl"'
     similar = [
         command
-        for command in COMMANDS[:-1]
+        for command in COMMANDS[:-1]  # the last command is `help`, which is never suggested
         if " " not in command.name and _is_similar(word.lower(), command.name)
     ]
     similar = [command for command in similar if is_upstream(command)] or similar
@@ -120,9 +121,12 @@ def _distance(word: str, other: str) -> int:
     """Return the Levenshtein distance between two words."""
     row = list(range(len(other) + 1))
     for at, letter in enumerate(word, 1):
-        last, row[0] = row[0], at
+        diagonal = row[0]
+        row[0] = at
         for place, wanted in enumerate(other, 1):
-            change = last + (letter != wanted)
-            last = row[place]
-            row[place] = min(change, last + 1, row[place - 1] + 1)
+            substitution = diagonal if letter == wanted else diagonal + 1
+            deletion = row[place] + 1
+            insertion = row[place - 1] + 1
+            diagonal = row[place]
+            row[place] = min(substitution, deletion, insertion)
     return row[-1]

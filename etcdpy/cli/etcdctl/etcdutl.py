@@ -169,10 +169,14 @@ def _usage(command: Command) -> str:
         lines += [f"  {subcommand.last_word:{width}}  {subcommand.summary}" for subcommand in inner]
         lines.append("")
     flags = sorted(_flags_of(command))
-    names = [f"{f'-{f.shorthand}, ' if f.shorthand else '    '}--{f.name}{_kind(f)}" for f in flags]
+    names: list[str] = []
+    for flag in flags:
+        shorthand = f"-{flag.shorthand}, " if flag.shorthand else "    "
+        names.append(f"{shorthand}--{flag.name}{_kind(flag)}")
     width = max(map(len, names))
-    rows = zip(names, flags, strict=True)
-    return "\n".join([*lines, "Flags:", *(f"  {text:{width}}  {f.help}" for text, f in rows)])
+    lines.append("Flags:")
+    lines += [f"  {text:{width}}  {flag.help}" for text, flag in zip(names, flags, strict=True)]
+    return "\n".join(lines)
 
 
 def _kind(flag: Flag) -> str:

@@ -124,7 +124,7 @@ class Invocation:
     @cached_property
     def endpoints(self) -> list[str]:
         """The endpoints from SRV discovery or, failing that, as given. Raises: CtlError."""
-        _ = self.output
+        _ = self.output  # applies the environment variables
         endpoints = self.options.value("endpoints")
         assert isinstance(endpoints, tuple)
         return self.discovered_endpoints or list(endpoints)
@@ -132,7 +132,7 @@ class Invocation:
     @cached_property
     def discovered_endpoints(self) -> list[str]:
         """The endpoints from SRV discovery, if any. Raises: CtlError."""
-        _ = self.output
+        _ = self.output  # applies the environment variables
         domain = self.options.text("discovery-srv")
         if not domain:
             return []

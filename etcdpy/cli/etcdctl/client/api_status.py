@@ -37,7 +37,8 @@ def check_v2_data(client: Client, content: V2Content, *, allows_missing: bool) -
     if content is V2Content.OMITTED:
         _warn(f"{V2_IS_OMITTED}. Pass these credentials with --v2-user")
         status = _fetch(client)
-        # Such a server has authentication, so without it the status is unknown.
+        # A server omits v2 only if v2 has authentication. If `has_v2_auth` is false, the status
+        # call has therefore failed, and the server may have keys.
         if not allows_missing and (status.has_v2_keys or not status.has_v2_auth):
             raise CtlError("the snapshot lacks the v2 keys; --allow-missing-v2 accepts that")
     elif content is V2Content.UNREPORTED:

@@ -126,12 +126,11 @@ class Client:
             raise error_of(error)
         began_s = time.monotonic()
         time_limit_s = self.timeout_s if has_deadline else None
-        # with a login, `connect` does the waiting, under its own time limit
+        # If a login is needed, `connect` waits for the server instead, under its own time limit.
         if not self.transport.credentials.needs_login:
             self._wait_for_server(self.timeout_s)
-            time_limit_s = (
-                None if time_limit_s is None else time_limit_s - (time.monotonic() - began_s)
-            )
+            if time_limit_s is not None:
+                time_limit_s -= time.monotonic() - began_s
         channel = self.connect()
         path = _path(method)
         response = channel.call(path, message, timeout_s=time_limit_s, is_idempotent=is_idempotent)
@@ -233,7 +232,8 @@ class Client:
         if error and error != CANCELED:
             self._explain()
             error = channel.connect(None) if time_limit_s is None else TIMED_OUT
-        self.was_reached = None if error == CANCELED else error is None
+        # A cancelled attempt does not show whether a server can be reached.
+        self.was_reached = None if error == CANCELED else (error is None)
         if error:
             raise error_of(error)
 

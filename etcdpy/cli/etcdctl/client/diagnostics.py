@@ -73,7 +73,8 @@ def explain_error(
     if error not in _FALLBACKS and not error.startswith("etcdserver: request timed out"):
         return False
     text = find_condition(endpoint, tls, has_tls=has_tls)
-    # The quota is no part of a condition, so any other one would hide it.
+    # "database space exceeded" may be due to the quota, which no condition reports. Only a
+    # condition about disk space explains that error; any other would hide the advice on the quota.
     if text and ("space" not in error or "disk space" in text):
         print_condition(endpoint, text)
     elif error in _FALLBACKS:
@@ -180,6 +181,7 @@ def _probe(endpoint: Endpoint, tls: "ssl.SSLContext | None") -> _Reason:
         return _HAS_NO_TLS if may_be_plain and _is_plain(endpoint) else _diagnose_handshake(error)
 
 
+#: A probe also returns this reason if it finds nothing wrong with the server.
 _SLOW: Final = _Reason(
     "the server is reachable but did not respond in time; it may still apply the request."
     " Raise --command-timeout to wait longer",

@@ -16,7 +16,9 @@ _LARGE_RANGE_KEYS: Final = 5_000
 class Key(KeyValue):
     """A key whose value was not requested."""
 
-    fields = tuple(field for field in KeyValue.fields if field[1] != "value")
+    fields = tuple(
+        (number, name, kind) for number, name, kind in KeyValue.fields if name != "value"
+    )
 
 
 class KeysOnlyResponse(RangeResponse):

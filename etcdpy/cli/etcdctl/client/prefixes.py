@@ -6,5 +6,6 @@ def directory_in(parent: bytes, key: bytes) -> bytes:
 
     If `parent` does not end with a slash, a slash directly after it counts as part of `parent`.
     """
-    slash = key.find(b"/", len(parent) + (not parent.endswith(b"/")))
-    return key[: slash + 1]
+    start = len(parent) if parent.endswith(b"/") else len(parent) + 1
+    slash = key.find(b"/", start)
+    return key[: slash + 1]  # empty if `find` has returned -1

@@ -16,7 +16,7 @@ def make_tls_context(
     """
     settings = TlsSettings(cert, key, cacert, is_self_signed=skips_verification)
     try:
-        # `ClientTls` would import `logging`, which costs start-up time, to reload the files.
+        # `ClientTls` is not used: it imports `logging` to reload files, which slows the start.
         return client_context(settings, is_blocking=True)
     except TlsError as error:
         raise ArgumentsError(str(error)) from error

@@ -105,7 +105,9 @@ def _lines(value: bytes, decoded: _Decoded | None, hide: _Hide | None) -> list[s
 
 def _decode(value: bytes) -> _Decoded | None:
     if value.startswith(_ENCRYPTED):
-        provider = b":".join(value[: len(_ENCRYPTED) + 100].split(b":")[2:5])
+        # The value begins with `k8s:enc:PROVIDER:VERSION:KEY_NAME:`.
+        head = value[: len(_ENCRYPTED) + 100]
+        provider = b":".join(head.split(b":")[2:5])
         name = "".join([chr(byte) if 32 < byte < 127 else "?" for byte in provider])
         return _Decoded(None, f"encrypted with {name}: {len(value)} bytes")
     if value.startswith(_CBOR):
@@ -143,7 +145,8 @@ def _masked(secret: _Document, hide: _Hide) -> _Document:
     def mask_entries(place: str, value: object) -> object:
         if not isinstance(value, dict):
             return hide(place, value)
-        if isinstance(name := value.get(1), str):  # an entry of a protobuf map
+        # An entry of a protobuf map has its key in field 1 and its value in field 2.
+        if isinstance(name := value.get(1), str):
             return {1: name, 2: hide(f"{place}/{name}", value.get(2))}
         return {name: hide(f"{place}/{name}", item) for name, item in value.items()}
 

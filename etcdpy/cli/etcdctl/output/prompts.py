@@ -19,7 +19,7 @@ def read_password(prompt: str) -> str:
     if sys.stdin.isatty():
         settings = termios.tcgetattr(sys.stdin)
         silent = settings.copy()
-        silent[3] &= ~termios.ECHO
+        silent[3] &= ~termios.ECHO  # the fourth item holds the local modes, `lflag`
         termios.tcsetattr(sys.stdin, termios.TCSADRAIN, silent)
     try:
         return sys.stdin.readline().rstrip("\r\n")
@@ -50,7 +50,9 @@ def was_typed() -> bool:
     with suppress(OSError):  # without /proc, sudo is not recognized
         while True:
             with open(f"/proc/{pid}/stat", "rb") as file:
-                name, _, rest = file.read().partition(b"(")[2].rpartition(b")")
+                # The line is `PID (NAME) FIELDS`, and the name may contain brackets.
+                _, _, after_pid = file.read().partition(b"(")
+            name, _, rest = after_pid.rpartition(b")")
             if name not in _SUDO_NAMES:
                 break
             _, parent, _, _, _, foreground_group, *_ = rest.split()

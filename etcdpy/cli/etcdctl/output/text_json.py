@@ -74,7 +74,10 @@ def _field(name: str, value: object) -> str:
         text = _text_of(value)
         return f'"{name}_base64":{_base64(value)}' if text is None else f'"{name}":{quote(text)}'
     if type(value) is int:  # excludes bool
-        return f'"{name}":"{value % 2**64:{_IDS[name]}}"' if name in _IDS else f'"{name}":{value}'
+        if name in _IDS:
+            unsigned = value % 2**64
+            return f'"{name}":"{unsigned:{_IDS[name]}}"'
+        return f'"{name}":{value}'
     return f'"{name}":{to_text_json(value)}'
 
 
@@ -84,7 +87,8 @@ def _fields_of(message: Message) -> Iterator[tuple[str, object]]:
         value = given.get(name)
         if value is None:
             value = () if isinstance(kind, tuple) else _EMPTY.get(kind)
-        if value is None or (value == 0 and (name in _IDS or isinstance(message, ResponseHeader))):
+        is_unset = value == 0 and (name in _IDS or isinstance(message, ResponseHeader))
+        if value is None or is_unset:
             continue
         if kind is UINT and name == "ID":  # a member ID
             value = f"{value:x}"

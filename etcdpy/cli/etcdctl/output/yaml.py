@@ -25,7 +25,9 @@ def to_yaml(value: object, indent: str = "") -> Iterator[str]:
                 key = ""
             if isinstance(item, Mapping | list) and item:
                 yield f"{indent}{key}:"
-                yield from to_yaml(item, indent + "  " * isinstance(item, Mapping))
+                # The dashes of a list are not indented below their key.
+                inner_indent = f"{indent}  " if isinstance(item, Mapping) else indent
+                yield from to_yaml(item, inner_indent)
             elif isinstance(item, str) and (block := _block_lines(item)):
                 yield f"{indent}{key}: " + ("|" if item.endswith("\n") else "|-")
                 yield from [f"{indent}  {line}" for line in block]

@@ -331,9 +331,10 @@ def flags_of(command: Command) -> tuple[Flag, ...]:
     """Return all flags that a command accepts, including the inherited ones."""
     if command is ROOT:
         return GLOBAL_FLAGS
-    return (*command.flags, *command.shared_flags, *group_of(command).shared_flags, *(
-        GLOBAL_FLAGS if " " in command.name else ()
-    ))  # fmt: skip
+    flags = (*command.flags, *command.shared_flags, *group_of(command).shared_flags)
+    # A top-level command already has the global flags, because its group is the root.
+    is_subcommand = " " in command.name
+    return (*flags, *GLOBAL_FLAGS) if is_subcommand else flags
 
 
 def find_subcommand(group: Command, word: str) -> Command | None:

@@ -57,7 +57,7 @@ def apply(name: str, options: Options, overridden: set[str]) -> None:
         value = str(path.parent / os.path.expanduser(text)) if setting in _FILES else text
         if problem := _find_problem(setting, value):
             raise ArgumentsError(f"{where}: {setting}: {go_quote(text)} {problem}")
-        # otherwise endpoints would be appended to those from the environment
+        # Drop any value from the environment, because `set` would append to a list of endpoints.
         options.given.pop(setting, None)
         try:
             options.set(flags[setting], value)

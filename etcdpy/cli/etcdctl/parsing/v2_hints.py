@@ -87,7 +87,8 @@ def suggest_flag(flag: str, known: Collection[str]) -> None:
     name, rest = _FLAGS.get(flag, ("", ""))
     if name in known:
         _print(flag, _Hint(f"--{name}{rest}"))
-    elif flag in ("--read", "--readwrite") and "no-password" in known:  # of `user add`
+    elif flag in ("--read", "--readwrite") and "no-password" in known:
+        # Only `user add` has --no-password, so that flag identifies the command.
         _print(flag, _Hint("role add, role grant-permission and user grant-role"))
 
 

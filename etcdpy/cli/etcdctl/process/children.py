@@ -56,7 +56,8 @@ def run(command: Sequence[str], variables: Mapping[bytes, bytes]) -> tuple[int, 
         code = start(command, variables).wait()
     except CtlError as error:
         return FAILED, str(error)
-    return FAILED if code < 0 else code, describe_exit(code)
+    exit_code = FAILED if code < 0 else code
+    return exit_code, describe_exit(code)
 
 
 def describe_exit(returncode: int) -> str:
@@ -122,8 +123,9 @@ def _with_descendants(roots: set[int]) -> set[int]:
     parents: dict[int, int] = {}
     for pid in _list_processes():
         with suppress(OSError, ValueError), open(f"/proc/{pid}/stat", "rb") as file:
-            state, parent = file.read().rpartition(b")")[2].split()[:2]
-            if state != b"Z":
+            _, _, after_name = file.read().rpartition(b")")
+            state, parent = after_name.split()[:2]
+            if state != b"Z":  # a zombie has already exited
                 parents[pid] = int(parent)
     pids = roots & parents.keys()
     while children := {pid for pid, parent in parents.items() if parent in pids} - pids:

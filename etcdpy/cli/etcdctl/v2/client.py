@@ -30,7 +30,7 @@ _OK = 200
 _UNAUTHORIZED = 401
 #: Limits each dial during an outage, because the kernel's own retries end up a minute apart.
 _REDIAL_S = 15
-#: In the JSON of a user. A form has no quotation marks, because it escapes them.
+#: Matches the password in the JSON of a user. It never matches a form, which escapes quotes.
 _PASSWORD = r'("password": ?)"(?:[^"\\]|\\.)+"'
 SERVER_FAILED = 4
 _UNPUBLISHED = (
@@ -171,7 +171,9 @@ class Client(V2Client):
             given = ",".join(self.endpoints)
             raise CtlError(_UNPUBLISHED.format(given), SERVER_FAILED)
         if are_https(self.endpoints) and not are_https(client_urls):
-            self.other_login = None  # v3 keeps to the given URLs, so its password always has TLS
+            # v3 uses only the given URLs, so its password must not go to others without TLS.
+            self.other_login = None
+        # This shuffles the URLs without importing `random`.
         self.endpoints = sorted(client_urls, key=lambda _: os.urandom(4))
 
     def send(self, request: V2Request) -> Response:
@@ -179,7 +181,8 @@ class Client(V2Client):
         sent = self.login
         response = self._send(request)
         if response.status == _UNAUTHORIZED and self.other_login is not None:
-            # Nothing was changed. Either of the guest and the user may have the permission.
+            # The rejected request has changed nothing, so retry it with the other identity: the
+            # guest may have a permission that the user lacks, or the reverse.
             began_s = time.monotonic()
             self.login = b"" if sent else self.other_login()
             if self.deadline_s is not None:  # typing a password takes any amount of time
@@ -221,7 +224,9 @@ class Client(V2Client):
         Otherwise it would miss the events of up to 45 seconds.
         """
         if lacks_index := request.target.endswith("&waitIndex=0"):
-            request = request._replace(target=f"{request.target[:-1]}{self._resume_index}")
+            request = request._replace(
+                target=f"{request.target.removesuffix('0')}{self._resume_index}"
+            )
         try:
             return super().request_at(endpoint, request, limits, file)
         except http1.VanishedError as error:
@@ -230,7 +235,8 @@ class Client(V2Client):
             self.is_cut_off = not lacks_index or self._resume_index > 0
             raise
         except HttpError as error:
-            self.is_cut_off &= not error.headers
+            if error.headers:  # a member has accepted the watch
+                self.is_cut_off = False
             raise
 
     def send_to(self, endpoint: str, request: V2Request) -> Response:
@@ -244,7 +250,7 @@ class Client(V2Client):
         return http1.send_request(server, _to_http(request), limits)
 
     def _limits(self, request: V2Request) -> Limits:
-        head_s = None if request.is_watch else self._request_timeout_s or None
+        head_s = None if request.is_watch else (self._request_timeout_s or None)
         connect_s = _REDIAL_S if self.is_cut_off else None
         return Limits(connect_s=connect_s, head_s=head_s, deadline_s=self.deadline_s)
 
@@ -316,10 +322,10 @@ def read_json(body: bytes) -> Any:
 def full_endpoint(text: str) -> str:
     """Return the endpoint with `http://` added if it has no scheme. Raises: CtlError."""
     text = text.strip()
-    if re.fullmatch(r"(?:[\w.-]+|\[[^]]+\]):\d+", text) and not text.startswith(
-        ("unix:", "unixs:")
-    ):
-        return f"http://{text}"  # as v3 takes and prints it, although it is not a URL
+    # `HOST:PORT` is not a URL, but it is the form that v3 accepts and prints.
+    is_host_and_port = re.fullmatch(r"(?:[\w.-]+|\[[^]]+\]):\d+", text)
+    if is_host_and_port and not text.startswith(("unix:", "unixs:")):
+        return f"http://{text}"
     try:
         url, _ = split_url(text)
     except UrlError as error:

@@ -138,7 +138,8 @@ class Invocation:
                 raise CtlError(str(own_error)) from None
             print(f"Warning: the TLS files of v3's variables are ignored: {error}", file=sys.stderr)
         if v3_authorities and not authorities:
-            tls.load_default_certs()  # they are trusted without v3's variable too
+            # Without v3's variable the system's CAs would be trusted, so keep trusting them.
+            tls.load_default_certs()
         return tls
 
 

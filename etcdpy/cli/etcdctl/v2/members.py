@@ -38,11 +38,8 @@ def request_api(
     try:
         response = client.send(V2Request(method, f"/v2/{path}", body, _JSON))
         if response.status // 100 == 2 or response.status == accepted_status:
-            return (
-                read_json(response.body)
-                if response.body and response.status != accepted_status
-                else None
-            )
+            has_result = response.body and response.status != accepted_status
+            return read_json(response.body) if has_result else None
     except RequestError as error:
         raise CtlError(str(error)) from None
     try:

@@ -49,7 +49,8 @@ def restore(invocation: Invocation) -> None:
     client.deadline_s = None  # reading a large backup can take any amount of time
     run = _Restore(client, report)
     run.check_access(path)  # a wrong password fails before the download
-    stem = path.removesuffix("/*") or "/"  # as `top` prints a directory
+    # `etcdctl top` prints a directory with a final `/*`, which is dropped unless a node has it.
+    stem = path.removesuffix("/*") or "/"
     top = stem if source.span else "/" + stem.split("/")[1]
     with reading_source(), open_v2(source, top) as backup:
         if stem != path and not any(node.path == path for node in backup.keys()):  # noqa: SIM118
@@ -86,7 +87,8 @@ class _Restore:
             if isinstance(current, dict) and _is_uncertain(node.value, current):
                 text = "is not UTF-8, and the server did not return it whole for the comparison"
                 print(f"Warning: {printable(name)} {text}", file=sys.stderr)
-            # Such a directory is only there for its TTL, in case it has to be created.
+            # A directory above the restored nodes is listed only so that it gets its TTL if it
+            # has to be created.
             is_above = len(node.path) < len(path) or (bool(targets) and target is None)
             if isinstance(current, Skip):
                 report.skip(name, current)
@@ -140,7 +142,8 @@ class _Restore:
         """Write a node, without a TTL if `ttl_s` is negative. Return False if it has changed."""
         query = {"prevIndex": str(index)} if index else {"prevExist": "false"}
         if node.value is None:
-            query = {"dir": "true", "prevExist": "true" if index else "false"}  # it has no index
+            # The API cannot compare the index of a directory.
+            query = {"dir": "true", "prevExist": "true" if index else "false"}
         try:
             put_once(self._client, node.path, node.value, ttl_s, query)
         except RequestError as error:
@@ -200,7 +203,8 @@ def _is_same(value: bytes | None, expires_ns: int, current: Node, *, needs_proof
 
 def _is_uncertain(value: bytes | None, current: Node) -> bool:
     """Return whether a node looks like a value that is not UTF-8, but may have other bytes."""
-    if current.get("exact", b"") is not None:
+    is_value_unknown = "exact" in current and current["exact"] is None
+    if not is_value_unknown:
         return False
     shown, count = _INVALID_BYTE.subn("\ufffd", (value or b"").decode("utf-8", "surrogateescape"))
     return count > 0 and current["value"] == shown

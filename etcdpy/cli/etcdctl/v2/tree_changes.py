@@ -34,7 +34,7 @@ LOSSY: Final = -1
 #: The name that a POST gives to a node, and the directory before it.
 _IN_ORDER: Final = re.compile(rb"(.*/)\d{20}/?", re.DOTALL)
 
-#: By name. The root is never among them.
+#: The nodes of a tree, by name. The root is never among them.
 Nodes = dict[bytes, KeyValue]
 #: A change, and whether it was made.
 _Started = tuple[Change, Future[bool]]
@@ -52,9 +52,10 @@ def is_text(data: bytes) -> bool:
 
 def directories_above(name: bytes) -> Iterator[bytes]:
     """Yield the names of the directories that contain a node, except for the root."""
-    end = 0
-    while 0 < (end := name.find(b"/", end + 1)) < len(name) - 1:
-        yield name[: end + 1]
+    slash = name.find(b"/", 1)
+    while 0 < slash < len(name) - 1:  # a final slash belongs to the node's own name
+        yield name[: slash + 1]
+        slash = name.find(b"/", slash + 1)
 
 
 def rivals_of(name: bytes) -> Iterator[bytes]:
@@ -149,7 +150,8 @@ def plan(
             obstacles.add(rival)
         before = current.get(name)
         if before and before.value == node.value and bool(before.lease) == bool(node.lease):
-            counts.unchanged += 1  # what remains of a TTL always differs
+            # The lengths of the TTLs are not compared, because the stored one counts down.
+            counts.unchanged += 1
         elif before and _is_held(name, current, wanted):
             skipped.add(name)
         else:
@@ -157,7 +159,9 @@ def plan(
     for name in sorted(skipped):
         print(f"{shown(name)} was skipped: it has a TTL, so a client may hold it", file=sys.stderr)
     # As in v3, removals come last, except for those that make room.
-    first = obstacles | {name for name in removed if obstacles & {*directories_above(name)}}
+    first = obstacles | {
+        name for name in removed if obstacles.intersection(directories_above(name))
+    }
     return [*_removals(first, current), *writes, *_removals(removed - first, current)]
 
 
@@ -226,7 +230,7 @@ def _write_concurrently(
 
     def write(own: Client, change: Change, earlier: list[Future[bool]]) -> bool:
         for outcome in earlier:
-            outcome.result()  # this change fails with it
+            outcome.result()  # raises if the earlier change has failed
         _check_not_expired(change.key, ends_s)
         if change.lease and is_directory(change.key):
             ends_s[change.key] = time.monotonic() + change.lease
@@ -242,8 +246,9 @@ def _write_concurrently(
     with client.for_threads(count) as clients, ThreadPoolExecutor(writer_count) as pool:
         for change, own in zip(changes, cycle(clients)):
             if len(pending) == writer_count:
-                yield (oldest := pending.popleft())
-                if oldest[1].exception():
+                oldest_change, oldest_outcome = pending.popleft()
+                yield oldest_change, oldest_outcome
+                if oldest_outcome.exception():
                     break
             earlier = [outcome for other, outcome in pending if _must_follow(change, other)]
             pending.append((change, pool.submit(write, own, change, earlier)))
@@ -296,7 +301,8 @@ def _write(client: Client, change: Change) -> bool:
             put_once(client, key, None if is_directory(name) else value, ttl_s or 0, query)
     except RequestError as error:
         if value is None and str(error).startswith((NOT_FOUND, _NOT_EMPTY)):
-            return str(error).startswith(NOT_FOUND)  # it may have expired
+            # A missing node counts as removed, because it may have expired.
+            return str(error).startswith(NOT_FOUND)
         if str(error).startswith(CONFLICTS):
             raise ConflictError(name) from None
         raise

@@ -147,7 +147,9 @@ def _read_file(invocation: Invocation, name: str) -> _Contents:
             raise ArgumentsError(
                 "--dest-prefix needs a file with a `prefix` field that every key starts with"
             )
-        new = _path_of(invocation.options.text("dest-prefix")) + b"/" * is_directory(prefix)
+        new = _path_of(invocation.options.text("dest-prefix"))
+        if is_directory(prefix):
+            new += b"/"
         old, prefix = prefix, new
     nodes = Nodes()
     for key, value in pairs.items():
@@ -165,7 +167,9 @@ def _read_file(invocation: Invocation, name: str) -> _Contents:
 def _is_clean(name: bytes) -> bool:
     """Return whether the API would store and return a name as it is."""
     first, *parts = name.removesuffix(b"/").split(b"/")
-    return bool(name) and not first and is_text(name) and not {b"", b".", b".."} & {*parts}
+    is_absolute = bool(name) and not first
+    has_invalid_part = any(part in (b"", b".", b"..") for part in parts)
+    return is_absolute and is_text(name) and not has_invalid_part
 
 
 def _find_problem(node: KeyValue, nodes: Nodes) -> str:
@@ -175,5 +179,5 @@ def _find_problem(node: KeyValue, nodes: Nodes) -> str:
         return "ends with /, so it is a directory and cannot have a value"
     if node.key == b"/" and node.lease:
         return "is the root, which cannot have a TTL"
-    rival = next(filter(nodes.__contains__, rivals_of(node.key)), None)
+    rival = next((name for name in rivals_of(node.key) if name in nodes), None)
     return f"and {printable(rival)} cannot both exist: a key is not a directory" if rival else ""

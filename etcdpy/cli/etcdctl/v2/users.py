@@ -56,8 +56,10 @@ def add(invocation: Invocation) -> None:
         # The user comes last and in one request, so that a failure leaves at most an unused role.
         _add_own_role(invocation, name, {"read": sorted(read), "write": sorted(write)})
         roles = _find_roles(invocation, name)
-        if not roles:
-            user["roles" if roles is None else "grant"] = [name]
+        if roles is None:  # the user is new
+            user["roles"] = [name]
+        elif not roles:
+            user["grant"] = [name]
     _user(invocation, "PUT", name, user)
     print(f"User {name} created")
 
@@ -81,7 +83,7 @@ def _add_own_role(invocation: Invocation, name: str, keys: dict[str, list[str]])
     """Create the role that is named after a user, unless it is already so. Raises: CtlError."""
     if name in ("root", "guest"):
         raise CtlError(f"{name} is a built-in role; choose another name for the user")
-    _find_roles(invocation, name)
+    _find_roles(invocation, name)  # raises if the user exists with other roles
     existing_keys = _find_keys(invocation, name)
     if existing_keys is None:
         _role(invocation, "PUT", name, {"role": name, "permissions": {"kv": keys}})
@@ -180,7 +182,7 @@ def _change_user(invocation: Invocation, change: str) -> None:
 def add_role(invocation: Invocation) -> None:
     """Add a role."""
     name = _single_argument(invocation, "role name")
-    _ = invocation.client
+    _ = invocation.client  # a connection error must not be taken for a missing role
     try:
         _role(invocation, "GET", name)
     except CtlError:
@@ -229,14 +231,16 @@ def _change_role(invocation: Invocation, change: str) -> None:
     if not path:
         raise CtlError("No path specified; please use `--path`")
     clean = posixpath.normpath(f"/{path.lstrip('/')}")
-    clean += "/" if path.endswith("/") and clean != "/" else ""
+    if path.endswith("/") and clean != "/":
+        clean += "/"
     if clean != path:
         raise CtlError(f"Not canonical path; please use `--path={clean}`")
     permissions = [right for right in ("read", "write", "readwrite") if options.is_on(right)]
     if len(permissions) != 1:
         raise CtlError("Please specify exactly one of --read, --write or --readwrite")
     name = _single_argument(invocation, "role name")
-    _role(invocation, "GET", name)
+    _role(invocation, "GET", name)  # raises if the role does not exist
+    # "readwrite" contains both words, so it selects both kinds.
     keys = {kind: [path] if kind in permissions[0] else None for kind in ("read", "write")}
     _role(
         invocation,

@@ -23,7 +23,7 @@ def find_hint(client: Client, key: str) -> str:
         start = os.fsencode(name)
         if _has_keys(client, start, b""):
             return _hint(f"{printable(name)} exists")
-        if _has_keys(client, start + b"/", start + b"0"):
+        if _has_keys(client, start + b"/", start + b"0"):  # "0" is the byte after "/"
             return _hint(f"{printable(name)}/ has keys")
     return _hint("there are keys") if not path and _has_keys(client, b"\0", b"\0") else ""
 

@@ -36,7 +36,8 @@ def put_once(
     """
     text = None if value is None else os.fsdecode(value)
     form = encode_form(text, ttl_s)
-    if len(form) <= BODY_BYTES_MAX:  # a form takes up to three bytes for each of the value
+    # Escaping can make a form three times as large as its value. Too large a one goes to `/v2/raw`.
+    if len(form) <= BODY_BYTES_MAX:
         request_keys(client, V2Request("PUT", target_of(key, query), form, is_once=True))
         return
     target = target_of(key, query | {"ttl": str(ttl_s) if ttl_s > 0 else ""}, _RAW)

@@ -28,6 +28,7 @@ from etcdpy.pb.messages.kv import Response
 _TYPES: Final = ("READ", "WRITE", "READWRITE")
 _READ = 0
 _WRITE = 1
+#: The `range_end` of a range that has no upper limit.
 _OPEN: Final = b"\0"
 
 
@@ -108,10 +109,11 @@ def revoke(invocation: Invocation) -> None:
 def role_lines(role: str, response: AuthRoleGetResponse) -> Lines:
     """Yield a role's name and permissions in the simple format."""
     yield f"Role {role}".encode()
-    for head, other in ((b"KV Read:", _WRITE), (b"KV Write:", _READ)):
+    # READWRITE permissions appear in both lists.
+    for head, excluded_type in ((b"KV Read:", _WRITE), (b"KV Write:", _READ)):
         yield head
         for permission in response.perm:
-            if permission.permType != other:
+            if permission.permType != excluded_type:
                 yield b"\t" + _format_permission(permission)
 
 
@@ -146,7 +148,7 @@ def _format_permission(permission: Permission) -> bytes:
         return permission.key
     shown = _range(permission.key, permission.range_end)
     is_prefix = permission.range_end != _OPEN and prefix_end(permission.key) == permission.range_end
-    return shown + b" (prefix %b)" % permission.key if is_prefix else shown
+    return b"%b (prefix %b)" % (shown, permission.key) if is_prefix else shown
 
 
 def _range(key: bytes, end: bytes) -> bytes:

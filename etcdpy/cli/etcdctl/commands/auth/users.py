@@ -39,7 +39,7 @@ _ROOT = "root"
 def enable_auth(invocation: Invocation) -> None:
     """Enable authentication, first granting the root role to the root user if necessary."""
     invocation.require_arguments(0, 0, "auth enable command does not accept any arguments")
-    _ = invocation.output
+    _ = invocation.output  # applies the environment variables
     client = invocation.client
     try:
         client.call("Auth/AuthEnable", b"", Response)
@@ -200,4 +200,5 @@ def _read_password(invocation: Invocation, name: str) -> str:
     """Prompt for a new password or, with `--interactive=false`, read the first word of stdin."""
     if invocation.options.is_on("interactive"):
         return read_new_password(name)
-    return next(iter(sys.stdin.readline().split()), "")
+    words = sys.stdin.readline().split()
+    return words[0] if words else ""

@@ -28,7 +28,8 @@ def diff(invocation: Invocation) -> None:
         raise output.unsupported_format_error()
     first, last = _revisions_of(invocation.options.text("rev"))
     after = _value_at(client, key, last)
-    first = first or after.mod_revision - 1
+    if not first:  # by default, show the key's latest change
+        first = after.mod_revision - 1
     before = _value_at(client, key, first) if first > 0 else _ABSENT
     if not (before.version or after.version):
         raise CtlError(f"there is no key {go_quote(name)}", NOT_FOUND)
@@ -42,7 +43,7 @@ def _revisions_of(text: str) -> tuple[int, int]:
     try:
         revisions = parse_int(first or "0", 10), parse_int(last or "0", 10)
     except ValueError:
-        revisions = -1, -1
+        revisions = -1, -1  # rejected below, like negative numbers
     if min(revisions) < 0:
         raise ArgumentsError(f"bad revisions {go_quote(text)}, expecting A..B")
     return revisions
@@ -52,7 +53,8 @@ def _value_at(client: Client, key: bytes, revision: int) -> KeyValue:
     """Return the key at a revision, with version 0 if it did not exist. Raises: CallError."""
     request = RangeRequest(key)
     request.revision = revision
-    return next(iter(fetch_range(client, request).kvs), _ABSENT)
+    kvs = fetch_range(client, request).kvs
+    return kvs[0] if kvs else _ABSENT
 
 
 def _lines(key: bytes, before: KeyValue, after: KeyValue, *, reveal: bool) -> Iterator[bytes]:

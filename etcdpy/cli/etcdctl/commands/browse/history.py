@@ -73,7 +73,7 @@ class KeyHistory:
 
         Raises: CtlError.
         """
-        stream = self._watch(1)
+        stream = self._watch(revision=1)
         last = KeyValue()
         while True:
             response = self._next_response(stream)
@@ -81,7 +81,8 @@ class KeyHistory:
                 self.compacted = response.compact_revision
                 request = RangeRequest(self._key)
                 request.revision = self.compacted
-                for last in fetch_range(self._client, request).kvs:
+                for kv in fetch_range(self._client, request).kvs:
+                    last = kv
                     yield last
                 # etcd 3.5 ignores progress requests on a stream where a watch has failed.
                 stream.cancel()
@@ -120,7 +121,8 @@ def _row(kv: KeyValue, output: Output) -> Row:
         return Row(line, {"revision": kv.mod_revision, "type": "DELETE"})
     lease = {"lease": kv.lease} if kv.lease else {}
     line = b"revision %d: version %d" % (kv.mod_revision, kv.version)
-    line += b", lease %016x" % kv.lease if kv.lease else b""
+    if kv.lease:
+        line += b", lease %016x" % kv.lease
     lines = [b"    " + text_for(output, part, "\t") for part in kv.value.split(b"\n")]
     fields = {"revision": kv.mod_revision, "type": "PUT", "version": kv.version}
     return Row(b"\n".join([line, *lines]), {**fields, **lease, "value": kv.value})

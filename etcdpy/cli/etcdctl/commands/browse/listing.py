@@ -53,12 +53,12 @@ def ls(invocation: Invocation) -> None:
 
 def _entries_at(client: Client, name: bytes, revision: int, lister: _Lister) -> Iterator[_Entry]:
     """Yield the entries of a directory or, if it has none, the key itself. Raises: CallError."""
-    is_key = True
+    has_entries = False
     directory = name if name.endswith(b"/") or not name else name + b"/"
     for entry in lister(client, directory, revision):
-        is_key = False
+        has_entries = True
         yield entry
-    if is_key and directory != name:
+    if not has_entries and directory != name:
         request = RangeRequest(name)
         request.revision = revision
         request.keys_only = True
@@ -112,6 +112,7 @@ def children(client: Client, directory: bytes, revision: int = 0) -> Iterator[_E
         # The first request is not measured, because its time includes connecting.
         if page_number > 0 and key_count <= _PAGE_KEYS_MIN * _GROWTH:
             break_even_count = max(_PAGE_KEYS_MIN, int(took_s / _SCAN_S_PER_KEY) - key_count)
+        # Larger pages pay off while reading an entry's keys is faster than a request to skip them.
         is_flat = entry_count > 1 and key_count < entry_count * break_even_count
         next_limit = request.limit * _GROWTH if is_flat else break_even_count
         request.limit = min(next_limit, _PAGE_KEYS_MAX)

@@ -62,8 +62,9 @@ class Tree:
         return directory.indent + line.encode() + escape_text(name[len(directory.name) :])
 
     def _is_last(self, after: bytes, keys: Sequence[bytes], *, has_more: bool) -> bool:
-        """Return whether the current directory has no key at or after `after`. Raises:
-        CallError.
+        """Return whether the current directory has no key at or after `after`.
+
+        Raises: CallError.
         """
         directory = self._path[-1].name
         place = bisect_left(keys, after)

@@ -56,7 +56,7 @@ def perf(invocation: Invocation) -> None:
     with closing(Signals((signal.SIGINT,))) as signals:
         invocation.client.transport.cancellation = signals.wakeup
         for second in range(1, _DURATION_S + 1):
-            load.write(size.rate, begin_s + second - 1, 1.0)
+            load.write(size.rate, begin_s=begin_s + second - 1, seconds=1.0)
             if signals.received:
                 break
             _show_progress(second, _DURATION_S)
@@ -77,7 +77,8 @@ def perf(invocation: Invocation) -> None:
     )
     _clean_up(invocation, prefix)
     for number, (is_good, text) in enumerate(checks):
-        if number or not is_good:
+        # The first check, for failed requests, is printed only if it fails.
+        if number > 0 or not is_good:
             print(f"{'PASS' if is_good else 'FAIL'}: {text}")
     is_passed = all(is_good for is_good, _ in checks)
     print("PASS" if is_passed else "FAIL")
@@ -96,7 +97,7 @@ def scale(invocation: Invocation) -> None:
     load = LoadGenerator(invocation.client, prefix, size.clients)
     written = 0
     while written < size.pairs:
-        load.write(size.pairs // 100, 0.0, 0.0)
+        load.write(size.pairs // 100, begin_s=0.0, seconds=0.0)  # as fast as possible
         written += size.pairs // 100
         _show_progress(written, size.pairs)
     load.finish()

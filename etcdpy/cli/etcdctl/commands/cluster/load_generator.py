@@ -31,7 +31,8 @@ class LoadGenerator:
             while len(self._open) >= self._clients or time.monotonic() < due_s:
                 if self._is_cancelled():
                     return
-                self._wait(None if len(self._open) >= self._clients else due_s - time.monotonic())
+                is_full = len(self._open) >= self._clients
+                self._wait(None if is_full else due_s - time.monotonic())
             stream = self._client.open("KV/Put")
             if self._is_cancelled():
                 stream.cancel()

@@ -70,10 +70,8 @@ def elect(invocation: Invocation) -> None:
     if not proposals:
         raise ArgumentsError("no proposal argument but -l not set")
     value = os.fsencode(proposals[0])
-    with _acquired(invocation, os.fsencode(name), value, _ELECTION_TTL_S, "election") as (
-        session,
-        own_key,
-    ):
+    with _acquired(invocation, os.fsencode(name), value, _ELECTION_TTL_S, "election") as held:
+        session, own_key = held
         _show(invocation, own_key.key)
         session.hold("elect: session expired")
 
@@ -191,7 +189,8 @@ def _wait_for_turn(
         elif monotonic() >= deadline_s:
             if foreign_key := _find_foreign_owner(client, name, has_deadline=True):
                 raise CtlError(_describe_blockage(name, foreign_key))
-            raise CtlError("", LOCK_HELD)  # cron would mail a message
+            # The error has no text, because cron would mail any output.
+            raise CtlError("", LOCK_HELD)
         _wait_for_deletion(client, [turn.predecessor, own_key.key], turn.revision + 1, deadline_s)
 
 
@@ -224,7 +223,7 @@ def _wait_for_deletion(
 ) -> None:
     """Wait until one of the keys is deleted, or until the deadline."""
     for response in _changes(client, [(key, b"") for key in keys], revision, deadline_s):
-        if any(event.type for event in response.events):
+        if any(event.type for event in response.events):  # PUT is 0, and DELETE is 1
             return
 
 
@@ -239,9 +238,10 @@ def _changes(
         for key, end in spans:
             watcher.add(WatchCreateRequest(key=key, range_end=end).encode(), revision)
         try:
-            while (
-                data := watcher.receive() if deadline_s is None else watcher.poll(deadline_s)
-            ) is not None:
+            while True:
+                data = watcher.receive() if deadline_s is None else watcher.poll(deadline_s)
+                if data is None:
+                    return
                 response = WatchResponse.read(data)
                 if response.canceled:
                     return

@@ -27,8 +27,8 @@ _COMMAND_KILLED: Final = 255
 _KEYBOARD_SIGNALS: Final = (signal.SIGINT, signal.SIGQUIT)
 #: How often to look for the processes that an interrupted command has left behind.
 _POLL_S: Final = 0.1
-#: The time before those get SIGTERM. They have usually got the first signal too, from a terminal or
-#: from `timeout`, and a second one would cut their clean-up short.
+#: The time before processes that were left behind get SIGTERM. They have usually got the first
+#: signal too, from a terminal or from `timeout`, and a second one would cut their clean-up short.
 _ORPHAN_GRACE_S: Final = 10.0
 #: The time that a command gets to restore the terminal after Ctrl-Z, before it is stopped.
 _SUSPEND_GRACE_S: Final = 0.1
@@ -179,7 +179,8 @@ class Session:
         """Renew the lease now, even if that takes longer than its TTL. Raises: CtlError."""
         self._keeper.timer = None
         try:
-            if self._keeper.renew(None if timeout_s is None else monotonic() + timeout_s) is None:
+            deadline_s = None if timeout_s is None else monotonic() + timeout_s
+            if self._keeper.renew(deadline_s) is None:
                 raise CtlError("session expired")
         except StreamError as error:
             raise error_of(error.status) from None

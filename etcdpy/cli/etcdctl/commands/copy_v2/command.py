@@ -87,7 +87,8 @@ def _source_of(invocation: Invocation) -> Source:
     if login and ":" not in login:
         login += ":" + read_password("Password of the v2 user: ")
     elif "v2-user" not in options.given and security.user and not others:
-        login = f"{security.user}:{security.password}"  # never sent to another cluster
+        # The password of --user is not sent to --v2-endpoints, which may be another cluster.
+        login = f"{security.user}:{security.password}"
     silence_s = invocation.timeout_s if "command-timeout" in options.given else _SILENCE_S
     client = V2Client(
         endpoints, lambda text: Server.of(parse(text), security.tls), os.fsencode(login)
@@ -98,10 +99,12 @@ def _source_of(invocation: Invocation) -> Source:
 def _destination_of(root: Node, dest_prefix: str | None) -> bytes:
     """Return the v3 key for a v2 key, or the prefix of the v3 keys for a directory."""
     name = root.key if dest_prefix is None else dest_prefix
-    is_open = not name or name.endswith("/")
+    is_prefix = not name or name.endswith("/")
     if root.value is None:
-        return os.fsencode(name if is_open else f"{name}/")
-    return os.fsencode(name + posixpath.basename(root.key) if is_open else name)
+        return os.fsencode(name if is_prefix else f"{name}/")
+    if is_prefix:
+        name += posixpath.basename(root.key)
+    return os.fsencode(name)
 
 
 def _items(
@@ -114,7 +117,7 @@ def _items(
     report: Report,
 ) -> Iterator[Item]:
     """Yield the keys to write, and report the nodes that cannot be copied exactly."""
-    skipped_count = len(root.key.rstrip("/")) + 1
+    root_length = len(root.key.rstrip("/")) + 1
     for node in chain([root], nodes):
         name = node.key.encode()
         if node.value is None:
@@ -134,4 +137,4 @@ def _items(
         elif node.expiry:
             clock.learn(node.expiry)
             end_s = math.ceil(node.expiry.time_s)
-        yield Item(destination + node.key[skipped_count:].encode(), value, end_s)
+        yield Item(destination + node.key[root_length:].encode(), value, end_s)

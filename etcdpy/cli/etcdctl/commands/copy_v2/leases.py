@@ -26,16 +26,17 @@ class Leases:
     def __init__(self, client: Client, clock: ServerClock, destination: bytes) -> None:
         self._client = client
         self._clock = clock
-        self._tag = zlib.crc32(destination) >> 5 | 1  # never 0, so that small IDs are not ours
+        # The tag is the top 27 bits of the hash. It is never 0, so that small IDs are not ours.
+        self._tag = (zlib.crc32(destination) >> 5) | 1
         self._granted: set[int] = set()
 
     def id_for(self, end_s: int | None) -> int:
         """Return the ID of the lease that ends at this time, or 0 for None."""
-        return 0 if end_s is None else self._tag << _TIME_BITS | end_s
+        return 0 if end_s is None else (self._tag << _TIME_BITS) | end_s
 
     def is_ours(self, lease_id: int) -> bool:
         """Return whether a copy to this destination has granted the lease."""
-        return lease_id >> _TIME_BITS == self._tag
+        return (lease_id >> _TIME_BITS) == self._tag
 
     def remaining_s(self, end_s: int) -> int:
         """Return the TTL that lasts until this time. It is 0 or less if the time has passed."""

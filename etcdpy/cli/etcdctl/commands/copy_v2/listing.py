@@ -34,7 +34,9 @@ class Node(NamedTuple):
 
 def earliest(first: Expiry | None, second: Expiry | None) -> Expiry | None:
     """Return the earlier expiry. None means never."""
-    return min(first, second) if first and second else first or second
+    if first and second:
+        return min(first, second)
+    return first or second
 
 
 def read_nodes(file: TextIO, inherited: Expiry | None = None) -> Iterator[Node]:
@@ -49,7 +51,7 @@ def read_nodes(file: TextIO, inherited: Expiry | None = None) -> Iterator[Node]:
     while tokens.name() != "node":
         tokens.value()
         tokens.take(",")
-    expiries = [inherited]  # of the open directories
+    expiries = [inherited]  # followed by the expiry of each directory that is being read
     while True:
         node = _read_node(tokens, expiries[-1])
         yield node
@@ -84,9 +86,10 @@ def _read_node(tokens: "_Tokens", inherited: Expiry | None) -> Node:
     if not (type(key) is type(value) is type(expiration) is str and type(ttl_s) is int):
         raise ValueError("a node has a field of the wrong type")
     own = Expiry(datetime.fromisoformat(expiration).timestamp(), ttl_s) if expiration else None
-    is_directory = fields.get("dir") or name == "nodes"
+    has_children = name == "nodes"
+    is_directory = fields.get("dir") or has_children
     return Node(
-        key, None if is_directory else value, earliest(own, inherited), name == "nodes", (*lossy,)
+        key, None if is_directory else value, earliest(own, inherited), has_children, tuple(lossy)
     )
 
 

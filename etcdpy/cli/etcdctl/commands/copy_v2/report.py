@@ -73,7 +73,9 @@ class Report:
                 "dry_run": self._is_dry_run,
                 "complete": is_complete and not self.failed_count,
             }
-            print("" if self._has_listed else '{"keys":[', "],", to_text_json(totals)[1:], sep="")
+            # The totals continue the object that holds the keys, so they lose their opening brace.
+            opening = "" if self._has_listed else '{"keys":['
+            print(opening, "],", to_text_json(totals).removeprefix("{"), sep="")
             return
         added, changed = ("to add", "to change") if self._is_dry_run else ("added", "changed")
         print(
@@ -84,7 +86,9 @@ class Report:
 
     def _list(self, outcome: Outcome, key: bytes, ttl_s: int) -> None:
         if self._is_json:
-            item = {"key": key, "outcome": outcome.value, **({"ttl": ttl_s} if ttl_s else {})}
+            item: dict[str, object] = {"key": key, "outcome": outcome.value}
+            if ttl_s:
+                item["ttl"] = ttl_s
             print("," if self._has_listed else '{"keys":[', to_text_json(item), sep="", end="")
             self._has_listed = True
         elif outcome in _SIGNS:

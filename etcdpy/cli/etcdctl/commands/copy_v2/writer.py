@@ -34,7 +34,7 @@ class Item(NamedTuple):
     @property
     def size_bytes(self) -> int:
         """The approximate size in a request."""
-        return 2 * len(self.key) + len(self.value)
+        return 2 * len(self.key) + len(self.value)  # the comparison repeats the key
 
 
 class Writer:
@@ -114,6 +114,7 @@ class Writer:
         stored = {}
         for begin in range(0, len(keys), _READ_VALUES_MAX):
             for kv in self._read(keys[begin : begin + _READ_VALUES_MAX], keys_only=False):
+                # One byte more than the item has is enough to tell that the values differ.
                 kv.value = kv.value[: len(values[kv.key]) + 1]
                 stored[kv.key] = kv
         return stored

@@ -59,7 +59,7 @@ class Change(NamedTuple):
     @property
     def size(self) -> int:
         """The approximate size of the change in a request, in bytes."""
-        return 2 * len(self.key) + len(self.value or b"")
+        return 2 * len(self.key) + len(self.value or b"")  # the comparison repeats the key
 
     @property
     def sign(self) -> str:

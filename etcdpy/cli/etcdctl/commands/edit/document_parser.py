@@ -20,7 +20,9 @@ from etcdpy.cli.etcdctl.output.terminal import printable
 yaml: Final = LazyModule("yaml")
 
 _TAG: Final = "tag:yaml.org,2002:"
+#: The start of JSON: an opening brace after any comments and whitespace.
 _JSON: Final = re.compile(r"(?://[^\n]*+|#[^\n]*+|/\*(?s:.*?)\*/|\s++)*+\{")
+#: These two patterns also match string literals, as group 1, so that their content is skipped.
 _COMMENTS: Final = re.compile(r'("(?:\\.|[^"\\])*+")|//[^\n]*+|#[^\n]*+|/\*(?s:.*?)\*/')
 _TRAILING_COMMAS: Final = re.compile(r'("(?:\\.|[^"\\])*+")|,(?=\s*+[}\]])')
 _YAML_LIST: Final = re.compile(r"(?:#[^\n]*+|---|\s++)*+-\s")
@@ -34,7 +36,7 @@ _BASE64: Final = "base64"
 _TTLS: Final = "ttls"
 #: Above this, a TTL overflows in the v2 API.
 _TTL_S_MAX: Final = 2**63 // 10**9
-#: By a pattern in the line at which the YAML parser failed.
+#: Hints for YAML errors, by a pattern in the line at which the parser failed or in the one before.
 _HINTS: Final = {
     r"^ *\t": "the line is indented with a tab: use spaces",
     r"^```": "remove the Markdown fence around the document",
@@ -165,7 +167,9 @@ def _from_json(text: str) -> Tree:
     """Parse JSON, allowing comments and trailing commas. Raises: DocumentError."""
 
     def blank_out(match: re.Match[str]) -> str:
-        return match[1] or " " * len(match[0])  # spaces keep the positions in errors correct
+        if string_literal := match[1]:
+            return string_literal
+        return " " * len(match[0])  # spaces keep the positions in errors correct
 
     text = _TRAILING_COMMAS.sub(blank_out, _COMMENTS.sub(blank_out, text))
     try:
@@ -209,7 +213,7 @@ def _from_yaml(text: str) -> Tree:
         raise DocumentError(f"{where}invalid YAML: {hint or problem}") from None
     except RecursionError:
         raise DocumentError("the document is nested too deeply") from None
-    return "" if node is None else _tree_of(node, "the document", 0)
+    return "" if node is None else _tree_of(node, "the document", level=0)
 
 
 def _find_hint(text: str, line_number: int) -> str:
@@ -239,7 +243,7 @@ def _tree_of(node: object, name: str, level: int) -> Tree:
         _reject_value(name, "a list" if level <= 2 else "a nested structure")
     mapping = dict[str, Tree]()
     for key_node, value_node in value:
-        key = _tree_of(key_node, name, 3)
+        key = _tree_of(key_node, name, level=3)  # no mapping is accepted at this level
         if not isinstance(key, str):
             raise DocumentError(f"line {line}: binary keys belong under `base64_keys:`")
         if key in mapping:

@@ -66,13 +66,14 @@ class ExportFile:
             if not head:
                 raise ValueError("the export header is missing")
             self._text_offset = head.end()
-            self.prefix = None if head[2] is None else _value(head[2].decode())
+            opening, prefix, revision = head.groups()
+            self.prefix = None if prefix is None else _value(prefix.decode())
             #: False for YAML from earlier releases, which has no end marker to reveal truncation.
-            self.is_complete = bool(head[1])
-            is_json = head[1] == b"{\n"
+            self.is_complete = bool(opening)
+            is_json = opening == b"{\n"
             file.seek(0)
             for line in document(
-                self.prefix, int(head[3]), self._all, is_json=is_json, has_markers=self.is_complete
+                self.prefix, int(revision), self._all, is_json=is_json, has_markers=self.is_complete
             ):
                 data = line.encode() + b"\n"
                 if file.read(len(data)) != data:
@@ -92,7 +93,7 @@ class ExportFile:
                 yield pair
                 count += 1
         except ValueError:
-            count = -1
+            count = -1  # never the expected count, so the error below is raised
         if count != self._count:
             raise CtlError(f"{printable(str(self._path))} changed while it was being read")
 
@@ -101,7 +102,9 @@ class ExportFile:
         self._count = 0
         for is_text in (True, False):
             offset = self._text_offset if is_text else self._binary_offset
-            for key, value in self._section(offset, is_text=is_text) if offset else ():
+            if not offset:  # the file has no binary keys
+                continue
+            for key, value in self._section(offset, is_text=is_text):
                 self._count += 1
                 yield KeyValue(key=key, value=value)
 
@@ -139,7 +142,7 @@ class ExportFile:
 def _pair(entry: str, *, is_text: bool) -> Pair:
     """Parse the source text of one pair. Raises: ValueError."""
     key, end = _read_string(entry, entry.index('"'))
-    value = _value(entry, entry.index(": ", end) + 2)
+    value = _value(entry, entry.index(": ", end) + len(": "))
     return Pair(key.encode() if is_text else b64decode(key), value)
 
 
@@ -149,6 +152,7 @@ def _value(text: str, offset: int = 0) -> bytes:
         return _read_string(text, offset)[0].encode()
     if text.startswith(_BASE64, offset):
         return b64decode(_read_string(text, offset + len(_BASE64))[0])
+    # The value is a YAML literal block, whose lines are indented by four spaces.
     head, *lines = text[offset:].split("\n")
     value = "\n".join(line[4:] for line in lines)
     return (value.removesuffix("\n") if head == "|-" else value).encode()

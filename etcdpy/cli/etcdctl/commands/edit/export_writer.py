@@ -173,9 +173,9 @@ def _value(data: bytes) -> str:
 def quoted(text: str) -> str:
     """Return a string literal, valid in JSON and YAML, with unprintable characters escaped."""
     shown = encode_basestring(text)
-    return (
-        shown if text.isascii() and text.isprintable() else _NOT_PRINTABLE_ASCII.sub(_escape, shown)
-    )
+    if text.isascii() and text.isprintable():
+        return shown
+    return _NOT_PRINTABLE_ASCII.sub(_escape, shown)
 
 
 def _escape(match: re.Match[str]) -> str:
@@ -192,7 +192,7 @@ def _block(data: bytes) -> str:
     """Return a multi-line value as a YAML literal block, or "" if a block would be ambiguous."""
     text = _text_of(data) or ""
     lines = text.removesuffix("\n").split("\n")
-    if len(lines) < 2 or not all(line.isprintable() and line[-1:] != " " for line in lines):
+    if len(lines) < 2 or not all(line.isprintable() and not line.endswith(" ") for line in lines):
         return ""
     if not lines[-1] or lines[0][:1] in ("", " "):
         return ""  # leading and trailing whitespace is easy to misread in a block

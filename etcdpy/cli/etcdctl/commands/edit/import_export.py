@@ -42,10 +42,8 @@ class _Contents(NamedTuple):
 
 def export(invocation: Invocation) -> None:
     """Print all keys with a prefix as YAML or JSON."""
-    (prefix,) = map(
-        os.fsencode,
-        invocation.require_arguments(1, 1, "export needs a prefix; use '' for all keys"),
-    )
+    (typed,) = invocation.require_arguments(1, 1, "export needs a prefix; use '' for all keys")
+    prefix = os.fsencode(typed)
     output = invocation.output
     if output.format_name not in ("simple", "json"):
         raise output.unsupported_format_error()
@@ -159,10 +157,8 @@ def _removals(client: Client, prefix: bytes, wanted: Iterable[Pair]) -> Iterator
 
 def restore(invocation: Invocation) -> None:
     """Revert all keys with a prefix to an earlier revision, or bring them back from a backup."""
-    (prefix,) = map(
-        os.fsencode,
-        invocation.require_arguments(1, 1, "restore needs a prefix; use '' for all keys"),
-    )
+    (typed,) = invocation.require_arguments(1, 1, "restore needs a prefix; use '' for all keys")
+    prefix = os.fsencode(typed)
     given = invocation.options.given
     if "from" in given:
         from etcdpy.cli.etcdctl.commands.edit import restore_v3
@@ -177,10 +173,11 @@ def restore(invocation: Invocation) -> None:
         raise ArgumentsError("restore needs --rev, the revision to revert to, or --from")
     client = invocation.client
     counts = ChangeCounts()
+    # `top` prints a prefix with a final `*`. Drop it unless a key has it at `revision` or now.
     if prefix.endswith(b"/*") and not any(
         KeyRange.of_prefix(client, prefix, at).count for at in (revision, 0)
     ):
-        prefix = prefix[:-1]  # as `top` prints a prefix
+        prefix = prefix.removesuffix(b"*")
     then = KeyRange.of_prefix(client, prefix, revision)
     now = KeyRange.of_prefix(client, prefix)
     report = Report(invocation.options)

@@ -75,27 +75,33 @@ class Report:
         `is_as_left` says that the cluster has the version that the accident wrote.
         """
         if target is not None and target.doubt is not None:
-            self._doubted += target.doubt is not Doubt.LOCK
+            if target.doubt is not Doubt.LOCK:  # --all does not include locks
+                self._doubted += 1
             self.skip(key, target.doubt)
             return False
-        is_later = not is_as_left if exists else target is not None and target.is_ended
-        if is_later and not self.overwrites:
+        has_ended = target is not None and target.is_ended
+        has_later_write = (not is_as_left) if exists else has_ended
+        if has_later_write and not self.overwrites:
             self.skip(key, Skip.DIFFERS if exists else Skip.ENDED)
             return False
-        self._reverted += is_later and target is not None
+        if has_later_write and target is not None:
+            self._reverted += 1
         return True
 
     def skip(self, key: bytes, reason: str) -> None:
         """List a key that is not written."""
         self._skipped += 1
-        self._failed += reason in _FAILURES
-        self._unleased += reason is Skip.LEASE_GONE
+        if reason in _FAILURES:
+            self._failed += 1
+        if reason is Skip.LEASE_GONE:
+            self._unleased += 1
         self._progress.end()
         self._list("!", key, f": skipped: {reason}")
 
     def note_terminating(self, key: bytes, revision: int) -> None:
         """Note that Kubernetes had marked an object to write for deletion, at a revision."""
-        self._terminating = min(self._terminating or (revision, key), (revision, key))
+        if self._terminating is None or (revision, key) < self._terminating:
+            self._terminating = (revision, key)
 
     def end_diff(self) -> None:
         """Summarize a diff that was too long to list, and print the warnings."""
@@ -137,7 +143,7 @@ class Report:
             self._directories[sign, key[: key.rfind(b"/") + 1]] += 1
             if self._keys_count > LISTED_KEYS_MAX:
                 return False
-        # No key may read like another's escape, or like the note after it.
+        # Escape backslashes and ": skipped", so that a key cannot imitate another key or a note.
         name = printable(key.replace(b"\\", b"\\\\")).replace(": skipped", r"\x3a skipped")
         print(sign, name + note)
         return True
@@ -145,7 +151,7 @@ class Report:
     def approve(self, description: str) -> bool:
         """End the diff, and return whether to write. Raises: CtlError if the user declines."""
         planned = self._to_add + self._to_change
-        if not planned + self.unchanged + self._skipped:
+        if not (planned or self.unchanged or self._skipped):
             raise CtlError(
                 f"no key has this prefix in {printable(description)}:"
                 " check the prefix and the API, or choose a moment before the deletion"
@@ -159,7 +165,7 @@ class Report:
         print(f"{self._to_add} to add, {self._to_change} to change, {self._rest()}", flush=True)
         if self._is_dry_run:
             return False
-        if self._unleased and not planned + self.unchanged:
+        if self._unleased and not (planned or self.unchanged):
             raise CtlError("the keys' leases are gone; --without-lease restores them permanently")
         if not planned:
             return False
@@ -181,8 +187,10 @@ class Report:
 
     def count_written(self, *, is_new: bool) -> None:
         """Count a key that has been written."""
-        self._added += is_new
-        self._changed += not is_new
+        if is_new:
+            self._added += 1
+        else:
+            self._changed += 1
         self._progress.add(1, self._to_add + self._to_change - self._added - self._changed)
 
     def _rest(self) -> str:

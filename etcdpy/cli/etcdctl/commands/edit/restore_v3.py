@@ -36,7 +36,8 @@ def restore_from(invocation: Invocation, prefix: bytes) -> None:
         raise output.unsupported_format_error()
     client = invocation.client
     report = Report(invocation.options)
-    stem = prefix.removesuffix(b"*")  # as `top` prints a prefix
+    # `top` prints a prefix with a final `*`, which is dropped unless a key of the source has it.
+    stem = prefix.removesuffix(b"*")
     KeyRange.of_prefix(client, stem)  # a wrong endpoint or password fails before the download
     with reading_source(), open_v3(source, stem or b"\0", prefix_end(stem)) as backup:
         if stem != prefix and not any(kv.key.startswith(prefix) for kv in backup.keys()):  # noqa: SIM118

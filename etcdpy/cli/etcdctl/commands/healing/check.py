@@ -20,7 +20,8 @@ from etcdpy.cli.etcdctl.invocation import Invocation
 from etcdpy.http.grpc.endpoints import usable_endpoints
 
 _EXIT_CODES: Final = {"ok": 0, WARNING: 1, CRITICAL: 2, UNKNOWN: 3}
-#: An election passes within these further attempts. Those that find a member late do not count.
+#: The number of further attempts, enough for an election to finish. An attempt that finds a member
+#: not responding is not counted.
 _REPEAT_COUNT: Final = 2
 _PAUSE_S: Final = 1.0
 _SLOW: Final = f"check the disks and the load; see {MANUAL}/runbooks/slow-disk.md"
@@ -34,9 +35,9 @@ def check(invocation: Invocation) -> int:
         invocation.require_arguments(0, 0, "cluster status takes no arguments")
         if invocation.output.format_name not in ("simple", "table", "json"):
             raise invocation.output.unsupported_format_error()
-        if wrong := {*accepted} - {*Name}:
+        if unknown_names := set(accepted) - set(Name):
             raise ArgumentsError(
-                f"--accept takes {', '.join(Name)}, but not {go_value(min(wrong))}"
+                f"--accept takes {', '.join(Name)}, but not {go_value(min(unknown_names))}"
             )
         all_problems = merge_problems(_Survey(invocation).run())
     except CtlError as error:
@@ -67,7 +68,8 @@ class _Survey:
         self._v2_login = invocation.v2_login  # which may prompt for a password
         self._deadline_s = time.monotonic() + invocation.timeout_s
         self._outcomes: dict[str, Outcome] = {}
-        self._own: dict[str, Problem] = {}  # what no report shows, by endpoint
+        # The problems that this command has found and that no report shows, by endpoint.
+        self._own: dict[str, Problem] = {}
 
     def run(self) -> list[Problem]:
         """Return within `--command-timeout`, whatever the endpoints do. Raises: CtlError."""
@@ -82,8 +84,9 @@ class _Survey:
         threads = DaemonThreads("check", len(clients))
         asked = [threads.submit(self._ask, url, clients[url]) for url in self._outcomes]
         threads.shutdown(wait=False)
-        for done in wait(asked, max(0.0, self._deadline_s - time.monotonic())).done:
-            done.result()
+        left_s = max(0.0, self._deadline_s - time.monotonic())
+        for done in wait(asked, left_s).done:
+            done.result()  # raises any unexpected exception of the thread
         return [*find_problems(dict(self._outcomes)), *self._own.values()]
 
     def _fail(self, url: str, reason: str, severity: str = WARNING) -> None:
@@ -118,14 +121,14 @@ class _Survey:
                     self._fail(url, reason or find_failure(url, tls, has_tls=has_tls))
                     return False
                 source.connect()
-            report = self._outcomes[url] = source.fetch(1, "")
+            report = self._outcomes[url] = source.fetch(rows_max=1, sort="")
             has_leader = any(row.get("leader") for row in rows_of(report, "members"))
             if is_first and has_leader and client.transport.credentials.needs_login:
                 cause = safe_text(f"logins stall at {url}, so writes may too")
                 self._own[url] = Problem(Name.OVERLOAD, cause, _SLOW)
             if url in self._own:
                 if has_leader:
-                    client.connect()  # succeeds if an election was the reason
+                    client.connect()  # the login succeeds now if only an election had stalled it
                 del self._own[url]
         except CtlError as error:
             if not is_transient(error):

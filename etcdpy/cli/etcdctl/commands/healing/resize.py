@@ -48,10 +48,13 @@ def _resize(client: Client, size: int, names: Sequence[str]) -> None:
     named = _find_members(listed, names)
     order = _set_size(client, size, list(named))
     print(f"Cluster size set to {size}", flush=True)
-    for member in (named[member_id] for member_id in order if member_id in named):
+    to_remove = [named[member_id] for member_id in order if member_id in named]
+    for member in to_remove:
         _remove(client, member)
         print(f"Member {_describe(member)} removed", flush=True)
-    if (lacking_count := size - len(listed) + len(named)) > 0:
+    remaining_count = len(listed) - len(named)
+    lacking_count = size - remaining_count
+    if lacking_count > 0:
         print(f"Start {lacking_count} more with the same --join flags to reach that size")
 
 

@@ -25,8 +25,15 @@ from etcdpy.cli.etcdctl.output.terminal import is_terminal
 
 #: The fields of the activity report that `-w json` prints.
 _FIELDS: Final = (
-    *("cluster_id", "member_id", "size", "members", "joiners", "alarms", "advice"),
-    *("feature_level", "other_problems"),
+    "cluster_id",
+    "member_id",
+    "size",
+    "members",
+    "joiners",
+    "alarms",
+    "advice",
+    "feature_level",
+    "other_problems",
 )
 _COLUMNS: Final = (
     *(Column(title, is_text=True) for title in ("MEMBER", "ID", "VERSION", "BUILD", "ROLE")),
@@ -48,7 +55,8 @@ def status(invocation: Invocation) -> int:
     """Show the members' states. Without a report, show why each endpoint is not ready."""
     if invocation.options.is_on("check"):
         return check(invocation)
-    if "accept" in invocation.options.given:  # its script would take any state for a success
+    # Without --check, any state exits with 0, which would mislead a script that passes --accept.
+    if "accept" in invocation.options.given:
         raise ArgumentsError("--accept needs --check")
     invocation.require_arguments(0, 0, "cluster status takes no arguments")
     output = invocation.output
@@ -74,7 +82,7 @@ def _fetch(invocation: Invocation) -> Document:
     source = ReportSource(client, invocation.v2_login, is_v2_required=is_v2_required)
     try:
         source.connect()
-        report = source.fetch(1, "")
+        report = source.fetch(rows_max=1, sort="")
         warn_of_open_api(client)
     except CtlError as error:
         if error.code == BAD_FEATURE:
@@ -183,6 +191,5 @@ def _describe_alarm(alarm: Document, members: list[Document]) -> str:
 def _describe_joiner(joiner: Document) -> str:
     name = text_of(joiner, "name")
     url = text_of(joiner, "peer_url")
-    return (
-        f"{f'{name} at {url}' if url else 'A machine'} waits to join: {text_of(joiner, 'reason')}"
-    )
+    who = f"{name} at {url}" if url else "A machine"
+    return f"{who} waits to join: {text_of(joiner, 'reason')}"

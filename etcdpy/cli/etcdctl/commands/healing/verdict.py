@@ -32,7 +32,8 @@ def find_problems(outcomes: Mapping[str, Outcome]) -> Iterator[Problem]:
         cause = f"the endpoints belong to {len(clusters)} different clusters: {texts}"
         yield Problem(Name.SPLIT, cause, SPLIT_REMEDY, CRITICAL)
     elif clusters:
-        yield from _read_problems(reports[clusters[0][0]])
+        best_informed_url = clusters[0][0]
+        yield from _read_problems(reports[best_informed_url])
     elif rejections := [failure for failure in failures if failure.severity == UNKNOWN]:
         failures = rejections  # a mere warning would suggest that the cluster has been seen
     elif failures:

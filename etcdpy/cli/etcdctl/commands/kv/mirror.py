@@ -94,7 +94,8 @@ class _Mirror:
 
         The copy is skipped if there is a saved state, or else a `start_revision` above 1.
         """
-        revision = (self._state.revision if self._state else 0) or max(start_revision - 1, 0)
+        saved_revision = self._state.revision if self._state else 0
+        revision = saved_revision or max(start_revision - 1, 0)
         if not revision:
             revision = self._copy()
         try:

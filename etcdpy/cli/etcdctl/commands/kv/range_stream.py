@@ -25,6 +25,6 @@ def merge(responses: Iterable[RangeResponse]) -> RangeResponse:
     kvs = list[KeyValue]()
     for part in responses:
         kvs += part.kvs
-        vars(whole).update(vars(part))
+        vars(whole).update(vars(part))  # copies only the fields that this part has set
     whole.kvs = kvs
     return whole

@@ -27,6 +27,7 @@ from etcdpy.pb.base import V3Request
 from etcdpy.pb.messages.kv import ResponseOp, TxnResponse
 from etcdpy.pb.txn import Compare, TxnRequest
 
+#: What follows the opening bracket: `"KEY") OPERATOR "OPERAND"`, of which the end may be missing.
 _COMPARE: Final = re.compile(r'\s*("(?:\\.|[^"\\])*")(?:\)(?: +(\S+)(?: +("(?:\\.|[^"\\])*"))?)?)?')
 _TARGETS: Final = {
     "version": requests.TARGET_VERSION,
@@ -152,7 +153,7 @@ def _request_of(line: str) -> V3Request:
         print(usage(command), file=sys.stderr)
         raise invalid from None
     if command.name == _PUT:
-        return keys.put_request(arguments, options, bytes)
+        return keys.put_request(arguments, options, read=lambda: b"")  # stdin holds the transaction
     if command.name == "get":
         return keys.range_request(arguments, options)
     return keys.delete_request(arguments, options)

@@ -90,7 +90,8 @@ def watch(invocation: Invocation) -> None:
         from etcdpy.cli.etcdctl.commands.kv import state_file
 
         state = state_file.StateFile(name, watches[0].keys)
-        watches[0].revision = state.revision + 1 if state.revision else watches[0].revision
+        if state.revision:
+            watches[0].revision = state.revision + 1
     _WatchLoop(invocation, watches, state, is_interactive=is_interactive).run()
 
 
@@ -214,7 +215,7 @@ def _arguments_of(
     words: Sequence[str], options: Options, variables: Mapping[str, str]
 ) -> tuple[list[str], list[str]]:
     """Return the key with its optional range end, and the command. Raises: ArgumentsError."""
-    keys = parse_flags(_before_dashes(words), tuple(options.flags.values()))[1]
+    _, keys = parse_flags(_before_dashes(words), tuple(options.flags.values()))
     command = list(words[words.index("--") + 1 :]) if "--" in words else []
     if "--" in words and not command:
         raise ArgumentsError("bad number of arguments (found separator --, but no commands)")

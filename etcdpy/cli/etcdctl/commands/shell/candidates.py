@@ -72,7 +72,7 @@ def _candidates(words: list[str]) -> Iterator[_Candidate]:
 
 def _keys(command: Command, options: Options, current: str) -> Iterator[str]:
     """Yield the keys and directories that start with `current`."""
-    call = Invocation(command, options, [], [])
+    call = Invocation(command, options, arguments=[], words=[])
     try:
         _ = call.output  # applies the environment variables
         if options.text("user") and not (options.text("password") or ":" in options.text("user")):
@@ -97,7 +97,8 @@ def _names(client: Client, typed: bytes) -> Iterator[bytes]:
     while time.monotonic() < end_s:
         response = fetch_range(client, request)
         for kv in response.kvs:
-            name = kv.key[: kv.key.find(b"/", len(typed)) + 1] or kv.key
+            slash = kv.key.find(b"/", len(typed))
+            name = kv.key if slash < 0 else kv.key[: slash + 1]
             if name != last:
                 yield name
                 last = name

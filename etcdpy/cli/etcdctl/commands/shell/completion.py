@@ -30,7 +30,8 @@ class Program(NamedTuple):
                 if command.handler
                 else [subcommand.last_word for subcommand in self.subcommands_of(command)]
             )
-            yield command.name, [*inner, *sorted({f"--{f.name}" for f in self.flags_of(command)})]
+            flags = sorted({f"--{flag.name}" for flag in self.flags_of(command)})
+            yield command.name, inner + flags
 
 
 _ETCDCTL: Final = Program(

@@ -215,7 +215,8 @@ def _copy_files(
 ) -> None:
     """Copy the files with these names, durably. Raises: OSError, FatalError."""
     names: list[str] = []
-    with fatal_on_os_error("read", source), suppress(FileNotFoundError):  # it was never needed
+    # The directory is missing if the member has never needed it.
+    with fatal_on_os_error("read", source), suppress(FileNotFoundError):
         names = reading.list_names(source)
     make_dirs(files, target)
     for name in names:

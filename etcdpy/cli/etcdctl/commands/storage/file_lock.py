@@ -16,7 +16,8 @@ _RETRY_INTERVAL_S: Final = 0.05
 
 def lock_timeout_s(options: Options) -> float | None:
     """Return how long etcdutl waits for a lock, None for no limit."""
-    return options.number("timeout") / NS_PER_S or None
+    timeout_ns = options.number("timeout")
+    return timeout_ns / NS_PER_S if timeout_ns else None
 
 
 def attempts(timeout_s: float | None) -> Iterator[None]:

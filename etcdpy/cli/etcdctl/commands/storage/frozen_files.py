@@ -64,11 +64,13 @@ class FrozenFiles(ReadOnlyFiles):
         handle = self._handles[segments[-1]]
         data = live.read(handle, 0, live.size(handle))
         header, link = decode_segment_header(data, segments[-1])
-        whole = list(frames(data, header.salt, link.end))
-        data = self._contents[handle] = data[: whole[-1].end if whole else link.end]
+        whole_frames = list(frames(data, header.salt, link.end))
+        end = whole_frames[-1].end if whole_frames else link.end
+        data = self._contents[handle] = data[:end]
         check_end(segments[-1], read_tail(segments[-1], data, header.salt, link), durable)
-        # The newest frames may need a snapshot that was received, or a format that began, since.
-        if any(frame.kind == INSTALL for frame in whole) and paths != self._list(store):
+        # Since the listing, the member may have received a snapshot or changed its format. The
+        # newest frames may depend on either.
+        if any(frame.kind == INSTALL for frame in whole_frames) and paths != self._list(store):
             return False
         self._is_frozen = read_format(live, format_path) == store.description
         return self._is_frozen
@@ -118,4 +120,5 @@ class FrozenFiles(ReadOnlyFiles):
         self._is_frozen = False
         self._contents.clear()
         while self._handles:
-            self._live.close(self._handles.popitem()[1])
+            _, handle = self._handles.popitem()
+            self._live.close(handle)

@@ -102,7 +102,8 @@ def _write(file: int, data: bytes) -> None:
     """Write all of `data`, continuing after short writes. Raises: OSError."""
     left = memoryview(data)
     while left:
-        left = left[os.write(file, left) :]
+        written_bytes = os.write(file, left)
+        left = left[written_bytes:]
 
 
 class _Status(NamedTuple):

@@ -76,7 +76,9 @@ def _restore(data_dir: DataDir, choice: RecoveryPoint) -> Tree:
     with SnapshotReader(data_dir.files, choice.snapshot.path, data_dir.store_id) as reader:
         try:
             for machine, rows in reader.rows():
-                for row in rows if machine == TREE else ():
+                if machine != TREE:
+                    continue
+                for row in rows:
                     restorer.feed(row)
             return restorer.finish()
         except ContentError as error:

@@ -93,7 +93,9 @@ def _print_reports(invocation: Invocation, source: ReportSource, settings: Setti
         if output.format_name in _JSON_FORMATS:
             lines = [to_json(report)]
         else:
-            lines = [""] * (number > 1) + [line.text for line in render_text(report, settings.sort)]
+            lines = [line.text for line in render_text(report, settings.sort)]
+            if number > 1:
+                lines.insert(0, "")  # a blank line separates the reports
         print(*lines, sep="\n", flush=True)
         if number == reports_count:
             return

@@ -31,11 +31,18 @@ SORT_KEYS: Final = {
 }
 _HELP: Final = "q quit   sort: " + "  ".join(f"{key} {name}" for key, name in SORT_KEYS.items())
 _ENDING: Final = (
-    *(signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT),
-    *(signal.SIGUSR1, signal.SIGUSR2, signal.SIGALRM),
+    signal.SIGINT,
+    signal.SIGTERM,
+    signal.SIGHUP,
+    signal.SIGQUIT,
+    signal.SIGUSR1,
+    signal.SIGUSR2,
+    signal.SIGALRM,
 )
 #: `select` rejects a timeout that is much longer.
 _WAIT_MAX_S: Final = 86400.0
+_STDIN: Final = 0
+_CTRL_D: Final = "\x04"
 
 
 class Settings(NamedTuple):
@@ -53,7 +60,8 @@ class LiveView:
         self._source = source
         self._settings = settings
         self._report = first
-        self._sort = settings.sort  # of `_report`; the settings have that of the next one
+        # The order of `_report`. `_settings` has the order of the next report.
+        self._sort = settings.sort
         self._problem = ""  # why `_report` is outdated
         self._due_s = monotonic() + settings.interval_s
         self._screen = Screen()
@@ -90,9 +98,9 @@ class LiveView:
                 pending.add_done_callback(lambda _: wakeup.wake())
             self._draw()
             wait_s = _WAIT_MAX_S if pending else min(max(0, self._due_s - monotonic()), _WAIT_MAX_S)
-            readable = select.select([0, wakeup.fileno()], [], [], wait_s)[0]
+            readable, _, _ = select.select([_STDIN, wakeup.fileno()], [], [], wait_s)
             wakeup.drain()
-            if 0 in readable and not self._handle_keys(os.read(0, 256)):
+            if _STDIN in readable and not self._handle_keys(os.read(_STDIN, 256)):
                 return None
         return ending
 
@@ -128,7 +136,8 @@ class LiveView:
             if key in SORT_KEYS:
                 self._settings = self._settings._replace(sort=SORT_KEYS[key])
                 self._due_s = 0.0
-        return bool(typed) and not set(keys) & {"q", "Q", "\x04"}
+        has_quit = any(key in ("q", "Q", _CTRL_D) for key in keys)
+        return bool(typed) and not has_quit
 
     def _draw(self) -> None:
         width, height = self._screen.size

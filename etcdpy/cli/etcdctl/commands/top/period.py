@@ -22,8 +22,11 @@ from etcdpy.cli.etcdctl.invocation import Invocation
 _AGE: Final = re.compile(r"(?:\d+(?:\.\d+)?[smhdw])+", re.ASCII)
 _COLUMNS: Final = (
     *(Column(title, is_text=True) for title in ("DELETED AT", "CLIENT", "API", "OPERATION")),
-    *(Column("KEYS"), Column("REVISION"), Column("RANGE", is_text=True)),
-    *(Column("PREFIX", is_text=True), Column("STATE BEFORE", is_text=True)),
+    Column("KEYS"),
+    Column("REVISION"),
+    Column("RANGE", is_text=True),
+    Column("PREFIX", is_text=True),
+    Column("STATE BEFORE", is_text=True),
 )
 
 
@@ -113,8 +116,11 @@ def _cells(deletion: Document) -> list[str]:
     span = "-"
     before = "-"
     if first := find_number(deletion, "first"):
-        span = "..".join(dict.fromkeys(count_of(deletion, end) for end in ("first", "last")))
-        before = f"{'--index' if deletion.get('api') == 'v2' else '--rev'} {round(first) - 1}"
+        first_text = count_of(deletion, "first")
+        last_text = count_of(deletion, "last")
+        span = first_text if first_text == last_text else f"{first_text}..{last_text}"
+        flag = "--index" if deletion.get("api") == "v2" else "--rev"
+        before = f"{flag} {round(first) - 1}"
     return [
         _time(deletion, "time_ms"),
         f"{name} ({address})" if address not in ("", name) else name,
@@ -137,5 +143,5 @@ def _prefix_word(deletion: Document) -> str:
     text = prefix.decode(errors="surrogateescape")
     if safe_text(text) == text:
         return shlex.quote(text)
-    escaped = re.sub(rb"[^\w/.:-]", lambda match: b"\\%03o" % match[0][0], prefix)
+    escaped = re.sub(rb"[^\w/.:-]", lambda match: b"\\%03o" % ord(match[0]), prefix)
     return f"$'{escaped.decode()}'"

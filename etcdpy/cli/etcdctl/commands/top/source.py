@@ -21,7 +21,7 @@ Document = dict[str, Any]
 
 #: A member responds within 0.3 s, so another endpoint is tried if one takes this long.
 _FAILOVER_S: Final = 1.5
-#: For a period, it waits up to 2 s for its peers.
+#: The same limit for the report of a period, for which a member waits up to 2 s for its peers.
 _PERIOD_FAILOVER_S: Final = 3.0
 _NO_REPORT: Final = (
     "the server has no activity report: it is etcd, or a release of etcdpy without `etcdctl top`"
@@ -88,7 +88,7 @@ class ReportSource:
             if status.is_ok:
                 return result.message
             if logins_count < LOGINS_MAX and channel.credentials.expire_on(status.text):
-                logins_count = logins_count + 1
+                logins_count += 1
                 self._uses_v3_login = True
                 continue
             if status.code == Code.UNIMPLEMENTED:  # a rolling upgrade may have reached the others

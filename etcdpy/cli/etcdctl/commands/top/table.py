@@ -52,7 +52,7 @@ def cut(text: str, width: int) -> str:
     for position, char in enumerate(text):
         used += _character_width(char)
         if used >= width:
-            return text[:position] + "…" if width > 0 else ""
+            return f"{text[:position]}…" if width > 0 else ""
     raise AssertionError("text that is too wide must reach the width")
 
 

@@ -123,7 +123,7 @@ _CLIENTS: Final = (
 _PREFIXES: Final = (
     _Field(Column("PREFIX", is_text=True), "prefix", _prefix),
     _Field(Column("API", 1, is_text=True), "api", text_of),
-    *_RATES[:-1],
+    *_RATES[:-1],  # all but LIMITED/S
 )
 _WAITING: Final = (
     _Field(Column("WAITING CLIENT", is_text=True), "name", text_of),
@@ -146,11 +146,14 @@ def render_text(report: Document, sort: str) -> list[Line]:
 def render_screen(report: Document, sort: str, width: int, height: int) -> list[Line]:
     """Return at most `height` lines. Clients and prefixes share what the other tables leave."""
     lines = _overview(report, width)
-    lines += _waiting(rows_of(report, "waiting")[: max(1, (height - len(lines)) // 4)], width)
+    waiting_rows_max = max(1, (height - len(lines)) // 4)
+    lines += _waiting(rows_of(report, "waiting")[:waiting_rows_max], width)
     clients = rows_of(report, "clients")
     prefixes = rows_of(report, "prefixes")
     rows_count = max(0, height - len(lines) - 4)  # each table has a blank line and its titles
-    clients_count = min(len(clients), max((rows_count + 1) // 2, rows_count - len(prefixes)))
+    # The clients get half of the rows, or more if the prefixes do not need their half.
+    client_rows_max = max((rows_count + 1) // 2, rows_count - len(prefixes))
+    clients_count = min(len(clients), client_rows_max)
     lines += [Line(), *_table(_CLIENTS, clients[:clients_count], sort, width)]
     lines += [Line(), *_table(_PREFIXES, prefixes[: rows_count - clients_count], sort, width)]
     return lines[:height]
