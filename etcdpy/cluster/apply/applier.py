@@ -83,7 +83,7 @@ class _InProgress(NamedTuple):
     machine: Commands[Any]
     command: Any
     position: EntryPosition
-    spent_s: float  # CPU time, in its steps after the first
+    spent_s: float  # the CPU time of all its steps except the first
 
 
 class EntryApplier:
@@ -134,7 +134,8 @@ class EntryApplier:
         self.slow_count = 0  # slow calls of `apply`
         self.rejected_count = 0  # proposals rejected because a queue was full
         self._pending: dict[bytes, _Pending] = {}  # by envelope, in deadline order
-        self._decoded: dict[int, _Decoded] = {}  # by the `id` of the data, which each one holds
+        # Keyed by the `id` of the entry's data. The value holds the data, so the `id` stays unique.
+        self._decoded: dict[int, _Decoded] = {}
         self._decoded_bytes = 0
         self._batching = [machine for machine in machines if not machine.notifies_each_entry]
         #: The entries of the last `apply`, less those whose machine has notified its watchers. If
@@ -198,6 +199,7 @@ class EntryApplier:
         """
         if self._table[machine].since > self._level.current:
             raise EtcdError(RAFT_INTERNAL, NOT_CAPABLE)
+        # No registered proposal has the counter 0, so this entry resolves none.
         return envelopes.HEADER.pack(self._origin, 0, machine) + data
 
     def first_entry(self) -> bytes:
@@ -219,6 +221,7 @@ class EntryApplier:
 
     def _has_request(self, header: bytes) -> bool:
         pending = self._pending.get(header)
+        # The last field of `_Pending` is the client's request.
         return pending is not None and pending[5] is not None
 
     def _is_awaited(self, now_s: Callable[[], float], header: bytes) -> bool:
@@ -278,7 +281,8 @@ class EntryApplier:
             self._decoded = {}
             self._decoded_bytes = 0
         else:
-            self._decoded[id(data)] = (data, decoded[0], decoded[1])
+            machine, command = decoded
+            self._decoded[id(data)] = (data, machine, command)
 
     def replace(self, states: Mapping[int, object], applied: int, level: int) -> None:
         """Switch to a snapshot's `states`, by machine number, which cover entries up to `applied`.
@@ -302,7 +306,8 @@ class EntryApplier:
         began_ns = time.perf_counter_ns()
         rejected: list[int] = []
         self.unnotified_count = len(entries)
-        position = EntryPosition(0, 0, 0)  # one for all entries, which saves a call for each
+        # All entries share one position object, which saves a constructor call for each.
+        position = EntryPosition(0, 0, 0)
         for term, index, kind, data in entries:
             if index != self.applied + 1:
                 raise FatalError(f"entry {index} does not follow the applied index {self.applied}")
@@ -361,7 +366,7 @@ class EntryApplier:
     def _apply_normal(self, data: bytes, position: EntryPosition) -> bool:
         """Apply or continue an entry and resolve its proposal; return whether it is finished."""
         header = data[:_HEADER_BYTES]
-        # There is none for another member's entry, or if the proposal has timed out.
+        # No proposal waits for another member's entry, or after it has timed out.
         waiting = self._pending.get(header)
         decoded = self._decoded.pop(id(data), None) if self._decoded else None
         if decoded is not None:
@@ -374,8 +379,7 @@ class EntryApplier:
             command = waiting[1]
             position.is_awaited = True
         elif decoded is not None:
-            machine = decoded[1]
-            command = decoded[2]
+            _, machine, command = decoded
             position.is_awaited = False
         else:
             position.is_awaited = False

@@ -35,7 +35,7 @@ def read(table: MachineTable, data: bytes) -> tuple[Commands[Any], Any]:
     """
     if len(data) < HEADER_BYTES:
         raise ValueError("the entry header is truncated")
-    number = data[HEADER_BYTES - 1]
+    number = data[HEADER_BYTES - 1]  # the header's last byte is the state machine's number
     machine = table.get(number)
     if machine is None:
         raise ValueError(f"unknown state machine {number}")
@@ -50,5 +50,6 @@ def check(table: MachineTable, data: bytes) -> tuple[Commands[Any], Any] | None:
     if not data:
         return None
     decoded = read(table, data)
-    decoded[0].check(decoded[1])
+    machine, command = decoded
+    machine.check(command)
     return decoded

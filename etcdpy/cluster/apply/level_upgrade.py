@@ -60,6 +60,8 @@ class LevelUpgrader:
     ) -> None:
         """`known` is `Cluster.levels`, which returns the level that each member supports.
 
+        Its argument is the level to assume for a member that has never started.
+
         `is_founded_by_join` returns whether the cluster is new and this member has `--join`.
         """
         self._is_founded_by_join = is_founded_by_join
@@ -103,7 +105,9 @@ class LevelUpgrader:
         return self._known(FOUNDING_LEVEL)
 
     def _is_first_upgrade_due(self) -> bool:
-        return self._level.current == LEVEL_V2 < min(self._founding_levels(), default=0)
+        if self._level.current != LEVEL_V2:
+            return False
+        return min(self._founding_levels(), default=0) > LEVEL_V2
 
     def _find_upgrade(self) -> LevelUpgrade | None:
         is_founding = self._level.current == LEVEL_V2 and self._age_s() > FOUNDERS_WAIT_S

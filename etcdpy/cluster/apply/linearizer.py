@@ -1,8 +1,9 @@
 """Linearizable reads, which wait until this member has applied all acknowledged writes.
 
 A read could wait forever if there is no leader, so this module times reads out. One periodic check
-finds the expired reads, so a read needs no timer of its own. `apply.py` does the same for
+finds the expired reads, so a read needs no timer of its own. `applier` does the same for
 proposals.
+
 Source: spec/v2/cluster.md section 8.
 """
 
@@ -74,7 +75,8 @@ class Linearizer:
             deadline_s, reader = reads[self._counted]
             if deadline_s - timeout_s + SLOW_READ_THRESHOLD_S > now_s:
                 break
-            self.slow_count += not reader.done()
+            if not reader.done():
+                self.slow_count += 1
             self._counted += 1
         while reads and (reads[0].reader.done() or reads[0].deadline_s <= now_s):
             deadline_s, reader = reads.popleft()

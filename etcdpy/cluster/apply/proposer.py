@@ -82,7 +82,8 @@ class Proposer:
         `timeout_cause` returns the error cause, given the time at which a proposal was made.
         """
         timeout_s = self._timeout_s
-        # First, because the client may be told that its write was not executed, and then repeat it.
+        # Withdraw the proposals before failing them, because a client may be told that its write
+        # was not executed, and then repeat it.
         if due := frozenset(self._applier.find_due(now_s)):
             self._log.withdraw(lambda entry: entry[:HEADER_BYTES] in due)
         self._applier.expire(now_s, lambda due_s: timeout_cause(due_s - timeout_s))

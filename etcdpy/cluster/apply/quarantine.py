@@ -97,7 +97,7 @@ class QuarantineHandler:
             if self.stored is None:
                 await to_thread(write_quarantine, self._data_dir, quarantine)
         except FatalError as error:
-            # The next start would know nothing, so a member that keeps running is the safer one.
+            # The next start would not know of the quarantine, so it is safer to keep running.
             log.error("%s; do not restart this member in its cluster", error)
         if quarantine.is_rolled_back:
             self._fail(RolledBackError(describe(quarantine)))

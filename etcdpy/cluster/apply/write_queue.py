@@ -24,7 +24,8 @@ _WAITING_SHARE: Final = 0.75
 _STALL_S: Final = 0.5
 #: A proposal is late this long before its timeout, which is after two election timeouts.
 _LATE_S: Final = 5.0
-#: A fast write counts once none has been late for this long, or a rare one would hide the others.
+#: A write that is in time clears `late_s` only once no proposal has been late for this long.
+#: Otherwise a rare fast write would hide the late ones.
 _CALM_S: Final = 20.0
 
 
@@ -66,11 +67,12 @@ class WriteQueue:
         self.window = WriteWindow()
         self.waiting: FairQueue[_Queued] = FairQueue()
         self.waiting_count = 0  # cheaper to read than the length of `waiting`
-        self.is_active = True  # `advance` has work; without load, it only samples the round trip
+        #: Whether `advance` has work. Without load, it only samples the round trip after a tick.
+        self.is_active = True
         self.refusal = ""  # why v2's clients must send their writes to another member, if they must
         self._waiting_bytes = 0
         self._measured_bytes = 1  # `applier.proposed_bytes` with the write that is being timed
-        self._was_full = False  # when that write was proposed
+        self._was_full = False  # whether the window was full when that write was proposed
         self._moved_s = 0.0  # when a write last left the queue, or entered the empty one
         #: The first and the last time at which a proposal was late, since one was last in time.
         self.late_s: tuple[float, float] | None = None
@@ -115,7 +117,8 @@ class WriteQueue:
         waiting.add(client, connection, queued, is_quiet=size_bytes <= SMALL_BYTES_MAX)
         self.waiting_count += 1
         self._waiting_bytes += size_bytes
-        if is_full:  # the longest queue pays, so that a busy client locks no other out
+        if is_full:
+            # Reject a write of the longest queue, so that a busy client cannot lock others out.
             self._reject(self._dequeue(waiting.pop_excess()))
 
     def advance(self) -> None:
@@ -136,7 +139,7 @@ class WriteQueue:
         self.is_active = self._was_full = True
 
     def reopen(self) -> None:
-        """Empty the window, because not all that the previous leader has lost is resent."""
+        """Empty the window, because some proposals that the previous leader lost are not resent."""
         self._applier.settled_bytes = self._applier.proposed_bytes
         self._soon(self._release)  # the caller is in the middle of Raft's update
 
@@ -155,6 +158,7 @@ class WriteQueue:
                 self.late_s = None
         if not self.waiting_count:
             return
+        # Reject the writes that are past their deadline, or that their client has abandoned.
         for queued in self.waiting.pop_while(
             lambda write: write[2] < now_s or write[0].is_abandoned()
         ):
@@ -180,19 +184,21 @@ class WriteQueue:
     def _release_next(self, now_s: float) -> None:
         queued = self.waiting.pop()
         write = self._dequeue(queued)
-        if queued[2] < now_s or write.is_abandoned():
+        _, size_bytes, deadline_s = queued
+        if deadline_s < now_s or write.is_abandoned():
             self._reject(write)
         else:
-            self.waiting.charge(WRITE_BYTES + queued[1])
+            self.waiting.charge(WRITE_BYTES + size_bytes)
             self._moved_s = now_s
             write.start()
 
     def _dequeue(self, queued: _Queued) -> Write:
+        write, size_bytes, _deadline_s = queued
         self.waiting_count -= 1
-        self._waiting_bytes -= queued[1]
+        self._waiting_bytes -= size_bytes
         if not self.waiting_count:
             check_balance(not self._waiting_bytes and not self.waiting, "the write queue")
-        return queued[0]
+        return write
 
     def _reject(self, write: Write) -> None:
         if not write.is_abandoned():

@@ -27,16 +27,20 @@ class WriteWindow:
     def __init__(self) -> None:
         self.size_bytes = WINDOW_BYTES
         self.round_trip_s = 0.0  # from a proposal to its result
-        self._shortest_s = 0.0  # a first measurement could include a full window or an election
+        # The shortest round trip. It starts at 0 instead of at the first measurement, which could
+        # include a full window or an election.
+        self._shortest_s = 0.0
 
     def adapt(self, round_trip_s: float, *, was_full: bool) -> None:
         """Resize the window after a round trip that began with a full window or not."""
         self.round_trip_s = round_trip_s
-        # The smallest window is not the cause of a delay, so the disk or the network has changed.
+        # A delay with the smallest window means that the disk or the network has become slower,
+        # so that round trip becomes the new baseline.
         if round_trip_s < self._shortest_s or self.size_bytes <= WINDOW_BYTES_MIN:
             self._shortest_s = round_trip_s
         target_s = _ROUND_TRIPS * self._shortest_s + _DELAY_S
         factor = 2.0 if 2 * round_trip_s <= target_s else max(0.5, target_s / round_trip_s)
         # An unused window shrinks, or the next burst would enter the log all at once.
         size_max = WINDOW_BYTES_MAX if was_full else max(WINDOW_BYTES, self.size_bytes * 7 // 8)
-        self.size_bytes = max(WINDOW_BYTES_MIN, min(size_max, int(self.size_bytes * factor)))
+        scaled_bytes = int(self.size_bytes * factor)
+        self.size_bytes = max(WINDOW_BYTES_MIN, min(size_max, scaled_bytes))

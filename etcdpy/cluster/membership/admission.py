@@ -42,7 +42,7 @@ class View(NamedTuple):
 
 
 def is_blank(term: int, state: AdmissionState) -> bool:
-    """Return whether a store has nothing but the entries that add the initial members, if that.
+    """Return whether a store holds at most the entries that add the initial members.
 
     The first election is in term 2.
     """
@@ -60,11 +60,12 @@ def respond_to_claim(claim: Handshake, view: View, bindings: Bindings) -> Report
     if claimed is None:  # this member may not have applied the addition yet
         return Report(own_id, view.is_blank, peer_urls=urls)
     if not bindings.expected(claimed.id):
-        _reject_if_started(claimed)  # under a release that published no store ID
+        # The member may have run under a release that published no store ID.
+        _reject_if_started(claimed)
     bindings.bind(claimed.id, claim.store_id)
     may_vouch = bindings.records.admission is not AdmissionState.WAITING and not view.may_be_stale
     voters = _voter_ids(view.members) if may_vouch else ()
-    return Report(own_id, view.is_blank, True, voters, urls)
+    return Report(own_id, view.is_blank, is_recorded=True, voters=voters, peer_urls=urls)
 
 
 def report_of_older_release(member_id: int, sender: int, members: Sequence[Member]) -> Report:
@@ -92,7 +93,11 @@ def is_admitted(member_id: int, founder_ids: Collection[int], reports: Iterable[
         if founding_count >= majority(len(founder_ids)):
             return True
     counts = Counter(report.voters for report in granted if report.sender in report.voters)
-    return any(count >= majority(len({*voters} - {member_id})) for voters, count in counts.items())
+    for voters, count in counts.items():
+        other_voters = set(voters) - {member_id}
+        if count >= majority(len(other_voters)):
+            return True
+    return False
 
 
 def is_former_peer(handshake: Handshake, view: View, bindings: Bindings) -> bool:

@@ -79,10 +79,11 @@ class ClusterClock:
         self._earliest_ns = earliest_ns - now_ns if abs(earliest_ns - now_ns) > limit_ns else 0
         self._latest_ns = latest_ns - now_ns if abs(latest_ns - now_ns) > limit_ns else 0
         # After a start, each pong must count at once, until a majority of clocks is known.
-        is_known = self.is_shared or 2 * (len(self._readings) + 1) > len(self._status.conf.voters)
+        clock_count = len(self._readings) + 1  # including our own
+        knows_majority = self.is_shared or 2 * clock_count > len(self._status.conf.voters)
         self._reused_from_ns = now_ns
         self._reused_until_ns = now_ns
-        if is_known:
+        if knows_majority:
             self._reused_until_ns += _REUSE_NS
 
     def _collect(self) -> None:
@@ -114,21 +115,23 @@ class ClusterClock:
             jump_ns = own_ns - self._valid_at[member_id]
             clocks[member_id] = _possible_times(now_ns - own_ns + reading.peer_ns, now_ns, jump_ns)
         known = (clocks[voter] for voter in self._status.conf.voters if voter in clocks)
+        # A vote begins with the time that was read. A clock from before this release has no vote.
         votes = [vote for vote in known if vote[0] >= RELEASED_NS]
         if not votes:
             return self._local.now_ns(), self._local.now_ns()
         synced_ns = self._tree.expiry.outages.synced_ns
         earliest_ns, latest_ns = _resolve_doubt(votes, synced_ns)
         slow_ns = (now_ns - own_ns) * 999 // 1000  # our steady clock may run fast
-        is_new = synced_ns != self._synced_ns
-        running_ns = _running_time(slow_ns + self._log_offset_ns, latest_ns, synced_ns, is_new)
+        is_new_sync = synced_ns != self._synced_ns
+        counted_ns = slow_ns + self._log_offset_ns
+        running_ns = _running_time(counted_ns, latest_ns, synced_ns, is_new_sync)
         self._log_offset_ns = running_ns - slow_ns
         self._synced_ns = synced_ns
         return max(earliest_ns, running_ns), latest_ns
 
 
 def _median(times_ns: list[int]) -> _Span:
-    """Rule 1. The two results differ only in a tie."""
+    """Rule 1. Return the lower and the upper median, which differ only in a tie."""
     ordered = sorted(times_ns)
     return ordered[(len(ordered) - 1) // 2], ordered[len(ordered) // 2]
 
@@ -154,7 +157,10 @@ def _resolve_doubt(votes: list[list[int]], synced_ns: int) -> _Span:
 
 
 def _running_time(counted_ns: int, latest_ns: int, synced_ns: int, is_new_sync: bool) -> int:
-    """Rule 4. `counted_ns` is the previous result plus the steady time since."""
+    """Rule 4. Return the time of the last SYNC, advanced by the steady clock.
+
+    `counted_ns` is the previous result plus the steady time that has passed since.
+    """
     running_ns = min(max(synced_ns - _SYNC_ERROR_NS, counted_ns), latest_ns)
     if is_new_sync and running_ns > synced_ns + _SYNC_ERROR_NS:
         return synced_ns - _SYNC_ERROR_NS  # the leader may know of a correction

@@ -81,19 +81,21 @@ def change_to_move(member: Member, peer_urls: Sequence[str]) -> ConfChange:
 def change_to_remove(
     member_id: int, token: bytes = b"", reason: Removal | None = None
 ) -> ConfChange:
-    """Return the change that removes a member. An operator's has no `reason`."""
+    """Return the change that removes a member. A removal by an operator has no `reason`."""
     context = _context((), token) if reason is None else _context((), token, reason.value)
     return ConfChange(ConfChangeKind.REMOVE, member_id, context)
 
 
 def peer_urls_of(change: ConfChange) -> tuple[str, ...]:
     """Return the peer URLs that a change carries; none for a removal."""
-    return tuple(_fields(change)[0])
+    peer_urls, _, _ = _fields(change)
+    return tuple(peer_urls)
 
 
 def token_of(change: ConfChange) -> bytes:
     """Return the token that the proposer gave the change."""
-    return bytes(_fields(change)[1])
+    _, token, _ = _fields(change)
+    return bytes(token)
 
 
 def check_data(data: bytes) -> None:
@@ -151,9 +153,16 @@ def apply_silently(tree: Tree, change: ConfChange) -> MembershipFailure | None:
     if joiner := _find_joiner(change):
         urls = peer_urls_of(change)
         (store_id, name, client_urls, repairs) = joiner
-        was_standby = _WAS_STANDBY in _fields(change)[2]
+        _, _, others = _fields(change)
         member = Member(
-            change.member_id, urls, name, client_urls, True, True, repairs, was_standby=was_standby
+            change.member_id,
+            urls,
+            name,
+            client_urls,
+            is_learner=True,
+            is_managed=True,
+            repairs=repairs,
+            was_standby=_WAS_STANDBY in others,
         )
         return stored_membership.join_member(tree, member, store_id, change.replaces, now_ns)
     if change.kind == ConfChangeKind.UPDATE:
@@ -167,16 +176,16 @@ def apply_silently(tree: Tree, change: ConfChange) -> MembershipFailure | None:
 
 def _apply_update(tree: Tree, change: ConfChange, now_ns: int) -> MembershipFailure | None:
     urls = peer_urls_of(change)
-    others = _fields(change)[2]
-    if others:
-        return stored_membership.move_member(tree, change.member_id, urls, others[0], now_ns)
+    _, _, others = _fields(change)
+    if others:  # only a move has further fields
+        old_urls = others[0]
+        return stored_membership.move_member(tree, change.member_id, urls, old_urls, now_ns)
     return stored_membership.update_member_urls(tree, change.member_id, urls, now_ns)
 
 
 def _is_outdated(tree: Tree, change: ConfChange) -> bool:
-    conditions = [
-        extra for extra in _fields(change)[2] if type(extra) is dict and "members" in extra
-    ]
+    _, _, others = _fields(change)
+    conditions = [extra for extra in others if type(extra) is dict and "members" in extra]
     return any(
         condition["members"] != _digest(stored_membership.list_members(tree))
         for condition in conditions
@@ -184,7 +193,7 @@ def _is_outdated(tree: Tree, change: ConfChange) -> bool:
 
 
 def _digest(listed: Sequence[Member]) -> bytes:
-    """Cover what configuration changes can alter."""
+    """Return a hash of the members' attributes that configuration changes can alter."""
     rows = sorted((member.id, member.is_learner, member.peer_urls) for member in listed)
     return hashlib.sha256(msgpack.packb(rows)).digest()[:16]
 
@@ -195,20 +204,27 @@ def _is_learner(tree: Tree, member_id: int) -> bool:
 
 def _find_reason(change: ConfChange) -> str:
     """Return why the cluster removes a member by itself, or ""."""
-    others = _fields(change)[2]
+    _, _, others = _fields(change)
     return str(others[0]) if others and others[0] in tuple(Removal) else ""
 
 
 def _find_joiner(change: ConfChange) -> _Joiner | None:
     """Raises: ValueError if the change has malformed attributes."""
-    others = _fields(change)[2][: len(_Joiner._fields)]
-    if not others or change.kind != ConfChangeKind.ADD_LEARNER:
+    _, _, others = _fields(change)
+    attributes = others[: len(_Joiner._fields)]
+    if not attributes or change.kind != ConfChangeKind.ADD_LEARNER:
         return None
-    if [*map(type, others)] != [bytes, str, tuple, tuple] or not (
-        {*map(type, others[2])} <= {str} and {*map(type, others[3])} <= {int}
-    ):
+    if not _has_joiner_types(attributes):
         raise ValueError("the new member's attributes are malformed")
-    return _Joiner(*others)
+    return _Joiner(*attributes)
+
+
+def _has_joiner_types(attributes: list[Any]) -> bool:
+    if [type(attribute) for attribute in attributes] != [bytes, str, tuple, tuple]:
+        return False
+    _, _, client_urls, repairs = attributes
+    has_text_urls = all(type(url) is str for url in client_urls)
+    return has_text_urls and all(type(time_s) is int for time_s in repairs)
 
 
 def _context(peer_urls: Sequence[str], token: bytes, *others: object) -> bytes:

@@ -39,7 +39,8 @@ async def advance_first_election(
             return  # there is a leader, or the sole voter campaigns immediately
         others = [voter for voter in voters if voter != member_id]
         active_count = sum(map(is_active, others))
-        if active_count + (member_id in voters) >= majority(len(voters)):
+        own_vote = 1 if member_id in voters else 0
+        if active_count + own_vote >= majority(len(voters)):
             ticks = election_ticks - TICKS_LEFT
             log.info(
                 "%x initialized peer connection; fast-forwarding %d ticks (election ticks %d)"

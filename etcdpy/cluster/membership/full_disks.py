@@ -38,7 +38,11 @@ class FullDisks:
     def update(self, voters: Collection[int], now_s: float, *, is_full: bool) -> None:
         """Recompute the results. `is_full` is the state of this member."""
         own = self._member_id
-        notices = {i: n for i, (n, at_s) in self._notices.items() if now_s - at_s < NOTICE_EXPIRY_S}
+        notices = {
+            sender: notice
+            for sender, (notice, at_s) in self._notices.items()
+            if now_s - at_s < NOTICE_EXPIRY_S
+        }
         self._seen_s = {
             i: now_s if i == own or self._is_active(i) else self._seen_s.get(i, now_s)
             for i in voters
@@ -49,6 +53,5 @@ class FullDisks:
         # Without a full disk, a missing quorum is not a matter of space.
         self.has_quorum_room = has_enough or not self.full_voters
         others = [i for i in voters if i != own and self._is_active(i)]
-        self.is_needed = sum(notices.get(i) != PAUSED_NOTICE for i in others) < majority(
-            len(voters)
-        )
+        following = [i for i in others if notices.get(i) != PAUSED_NOTICE]
+        self.is_needed = len(following) < majority(len(voters))

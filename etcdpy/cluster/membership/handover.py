@@ -81,7 +81,9 @@ async def step_aside(
     status = driver.status
     loop = running_loop()
     is_own = leaving_id == member_id
-    if status.leader_id != leaving_id or not (is_own or active_for_s(leaving_id) is not None):
+    if status.leader_id != leaving_id:
+        return
+    if not is_own and active_for_s(leaving_id) is None:
         return
     voters = [i for i in status.conf.voters if i != leaving_id]
     connected = [i for i in voters if active_for_s(i) is not None]
@@ -125,8 +127,10 @@ async def prepare_pause(
     if pause_s < election_s / 2 or member_id not in voters or len(voters) == 1:
         return True
     others = [i for i in voters if i != member_id and active_for_s(i) is not None]
-    turn, is_late = divmod(int(2 * now_s / PAUSE_TURN_S), 2)
-    if len(others) <= len(voters) // 2 or is_late or voters[turn % len(voters)] != member_id:
+    half_turns = int(2 * now_s / PAUSE_TURN_S)
+    turn, is_second_half = divmod(half_turns, 2)
+    has_quorum = len(others) > len(voters) // 2
+    if not has_quorum or is_second_half or voters[turn % len(voters)] != member_id:
         return False
     await step_aside(driver, member_id, active_for_s, election_s, member_id)
     return driver.status.leader_id not in (0, member_id)
@@ -155,7 +159,10 @@ def _find_longest_connected(
 ) -> int | None:
     """Return the voter that has been connected longest, or None if none is connected."""
     connected = [(active_s, i) for i in voters if (active_s := active_for_s(i)) is not None]
-    return max(connected)[1] if connected else None
+    if not connected:
+        return None
+    _, voter = max(connected)
+    return voter
 
 
 def _log_failure(member_id: int, reason: str) -> None:

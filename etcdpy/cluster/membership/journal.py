@@ -34,7 +34,8 @@ class Journal:
     def __init__(self) -> None:
         self.counts: Counter[Action] = Counter()
         self.withheld: Counter[Action] = Counter()
-        self.kept_count = 0  # of the stores that repairs have set aside, and left to an operator
+        #: The number of stores that repairs have set aside and left to an operator.
+        self.kept_count = 0
         #: The audit log's hook, with the arguments of `record`.
         self.on_action: Callable[[Action, int, str], None] = lambda *_: None
 

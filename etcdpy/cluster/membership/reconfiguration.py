@@ -60,7 +60,8 @@ class Reconfiguration:
     _waiting: dict[bytes, asyncio.Future[MembershipFailure | None]] = field(default_factory=dict)
     # Learners that were proposed but not yet added. They count towards the learner limit.
     _proposed_learners: set[int] = field(default_factory=set)
-    _own_removals: list[ConfChange] = field(default_factory=list)  # among those in `_waiting`
+    # The waiting changes that remove this member.
+    _own_removals: list[ConfChange] = field(default_factory=list)
 
     async def add(self, peer_urls: Sequence[str], *, is_learner: bool = False) -> Member:
         """Add a member that will be reached at `peer_urls`, and return it.
@@ -187,7 +188,7 @@ class Reconfiguration:
     def _check_addition(self, member: Member) -> None:
         """Reject an addition if too few voters are started, or healthy, to form the new quorum."""
         voters = [m for m in stored_membership.list_members(self.tree) if not m.is_learner]
-        started = sum(bool(m.name) for m in voters)
+        started = sum(bool(m.name) for m in voters)  # only a member that has started has a name
         # A second member may always be added to a single member, which is how a cluster is rebuilt.
         is_second = started == 1 and len(voters) == 1
         if not member.is_learner and not is_second and started < majority(len(voters) + 1):
@@ -205,6 +206,7 @@ class Reconfiguration:
     def _check_promotion(self, member: Member) -> None:
         """Reject a promotion if the started voters would not be a quorum after it."""
         voters = [m for m in stored_membership.list_members(self.tree) if not m.is_learner]
+        # Only a member that has started has a name. The promoted learner counts as started.
         started = 1 + sum(bool(m.name) for m in voters)
         if started < majority(len(voters) + 1):
             log.warning("not enough started members, rejecting promote member %x", member.id)
@@ -217,7 +219,8 @@ class Reconfiguration:
             return
         voters = [m for m in known if not m.is_learner]
         others = [m for m in voters if m.id != member_id]
-        if sum(bool(m.name) for m in others) < majority(len(others)):
+        started = sum(bool(m.name) for m in others)
+        if started < majority(len(others)):
             log.warning("not enough started members, rejecting remove member %x", member_id)
             raise ReconfigurationError(NOT_ENOUGH_STARTED, member_id)
         is_down = self.active_for_s(member_id) is None

@@ -27,7 +27,8 @@ class StuckApplyMonitor:
         self._retry_s = retry_s
         self._was_stuck = False
         self._next_transfer_s = 0.0
-        self._tried: set[int] = set()  # a voter that is stuck too ignores the transfer
+        # The voters that were offered leadership. One that is stuck too ignores the offer.
+        self._tried: set[int] = set()
 
     def check(self, now_s: float) -> None:
         """Log a change, and start a leadership transfer if one is due."""

@@ -139,4 +139,4 @@ def _is_newer(version: str, other: str) -> bool:
     other_release = parse_release(other)
     assert release is not None
     assert other_release is not None
-    return release[:2] > other_release[:2]
+    return (release.major, release.minor) > (other_release.major, other_release.minor)

@@ -18,7 +18,8 @@ def describe_request_error(error: BaseException) -> str:
             return describe_dial(join_host_port(error.host, str(error.port)), error.os_error)
         error = error.os_error
     elif isinstance(error, aiohttp.ClientOSError) and error.__cause__:
-        error = error.__cause__  # aiohttp has copied its number, which may be OpenSSL's
+        # aiohttp has copied only the cause's error number, which may be one of OpenSSL's.
+        error = error.__cause__
     if isinstance(error, ssl.SSLError):
         return verification.describe_handshake_error(error)
     return describe_error(error)
@@ -34,7 +35,7 @@ def is_silent_close(error: BaseException) -> bool:
 
 
 async def explain_silent_close(error: BaseException, tls: ClientTls, host: str) -> str:
-    """Describe such a close by the peer at `host`.
+    """Describe a silent close (see `is_silent_close`) by the peer at `host`.
 
     As in etcd, that is how a peer rejects a trusted certificate for its names or for the address.
     """
@@ -48,5 +49,5 @@ async def explain_silent_close(error: BaseException, tls: ClientTls, host: str) 
 
 
 def is_certificate_failure(message: str) -> bool:
-    """Return whether such a message says that either side has rejected the other's certificate."""
+    """Return whether an error text says that either side has rejected the other's certificate."""
     return message.startswith(("tls: ", "remote error: tls: ")) and "certificate" in message.lower()

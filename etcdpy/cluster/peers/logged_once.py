@@ -26,8 +26,8 @@ class LoggedOnce:
 
     def has(self, peer: str) -> bool:
         """Return whether any event has been logged for `peer`."""
-        return any(pair[0] == peer for pair in self._pairs)
+        return any(logged_peer == peer for logged_peer, _ in self._pairs)
 
     def forget(self, peer: str) -> None:
         """Forget the events of a peer that has recovered, so that they can be logged again."""
-        self._pairs = {pair for pair in self._pairs if pair[0] != peer}
+        self._pairs = {(other, event) for other, event in self._pairs if other != peer}

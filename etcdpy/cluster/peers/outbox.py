@@ -84,6 +84,7 @@ class Outbox:
 
     def send(self, messages: Sequence[Message]) -> None:
         """Write, queue or drop `messages`, without blocking."""
+        # A single append is the common case, and never takes the bypass.
         if len(messages) > 1 or (messages and messages[0].kind is not APPEND):
             messages = self._send_control(messages)
             if not messages:

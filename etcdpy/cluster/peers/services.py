@@ -27,7 +27,7 @@ class ServiceTable:
         self._handlers: dict[bytes, ServiceHandler] = {}
 
     def register(self, prefix: bytes, handler: ServiceHandler) -> None:
-        """Handle the messages that begin with `prefix`. Raises: ValueError if one already is."""
+        """Handle the messages that begin with `prefix`. Raises: ValueError if prefixes overlap."""
         for known in self._handlers:
             if known.startswith(prefix) or prefix.startswith(known):
                 raise ValueError(f'the prefixes "{known.decode()}" and "{prefix.decode()}" overlap')

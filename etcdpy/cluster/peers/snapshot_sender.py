@@ -122,6 +122,7 @@ class SnapshotSender:
                 Cause.TIMEOUT, f"no progress for {outgoing.timeout_s:g} s"
             ) from None
         except PeerConnectionError as error:
+            # A failure to read the file is the real cause, if there was one.
             raise outgoing.error or error from None
         finally:
             await outgoing.close()

@@ -182,7 +182,9 @@ class _Totals(NamedTuple):
         return _Totals(self.rows + row_count, self.blocks + 1, self.size_bytes + len(data))
 
     def footer(self, version: int, level: int) -> bytes:
-        return bytes(msgpack.packb([*self] if version == FIRST_VERSION else [level, *self]))
+        totals = [self.rows, self.blocks, self.size_bytes]
+        fields = totals if version == FIRST_VERSION else [level, *totals]
+        return bytes(msgpack.packb(fields))
 
 
 def pack(origin: SnapshotOrigin, message: Message) -> Generator[bytes, None, None]:
@@ -196,7 +198,7 @@ def pack(origin: SnapshotOrigin, message: Message) -> Generator[bytes, None, Non
     if reader is None:
         raise superseded()
     with closing(reader):
-        if reader.meta[:2] != (message.snapshot.index, message.snapshot.term):
+        if (reader.meta.index, reader.meta.term) != (message.snapshot.index, message.snapshot.term):
             raise superseded()
         try:
             with origin.open_versions(reader) as versions:
@@ -250,7 +252,8 @@ class IncomingSnapshot:
             head, data = await self._block(BlockKind.HEADER)
             message = _message_of(data, sender, to)
             check([message])
-            await self._receive(message, head.item_count or FIRST_VERSION)
+            version = FIRST_VERSION if head.item_count == _FIRST_COUNT else head.item_count
+            await self._receive(message, version)
             return message
         finally:
             await self._thread_runner.wait_idle()

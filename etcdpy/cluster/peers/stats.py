@@ -70,10 +70,14 @@ class RateWindow:
     def rate(self, now_s: float) -> Rate:
         """Return the current rate, or 0 if the samples are too old or span no time."""
         samples = self._samples
-        if not samples or now_s - samples[-1][0] > RATE_AGE_S_MAX:
+        if not samples:
+            return Rate(0.0, 0.0)
+        oldest_s, _ = samples[0]
+        newest_s, _ = samples[-1]
+        if now_s - newest_s > RATE_AGE_S_MAX:
             samples.clear()
             return Rate(0.0, 0.0)
-        elapsed_s = samples[-1][0] - samples[0][0]
+        elapsed_s = newest_s - oldest_s
         if elapsed_s <= 0:
             return Rate(0.0, 0.0)
         return Rate(len(samples) / elapsed_s, sum(size for _, size in samples) / elapsed_s)
@@ -110,6 +114,7 @@ class FollowerStats:
         self._maximum_ms = 0.0
         self._sum = 0.0
         self._square_sum = 0.0
+        # The last index and the send time of each unacknowledged append, oldest first.
         self._awaited: deque[tuple[int, float]] = deque(maxlen=AWAITED_COUNT_MAX)
 
     def append_sent(self, last_index: int, now_s: float) -> None:

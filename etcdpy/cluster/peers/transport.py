@@ -117,10 +117,13 @@ class PeerTransport:
         self.last_misaddressed: Handshake | None = None
         # Called instead if it is meant for another cluster, with the request's Host header.
         self.on_foreign: Callable[[Handshake, str], None] = lambda _handshake, _host: None
-        # Whether these three calls can stop this member. The sender must then prove the join token.
+        # Whether `on_handshake`, `on_misaddressed` or `on_foreign` can stop this member. The sender
+        # must then prove the join token.
         self.is_contestable: Callable[[], bool] = lambda: False
         # Returns the report for an empty store's claim, or raises PeerConnectionError.
-        self.on_claim: Callable[[Handshake], Report] = lambda claim: Report(claim.to, False)
+        self.on_claim: Callable[[Handshake], Report] = lambda claim: Report(
+            claim.to, is_blank=False
+        )
         self._validator = MessageValidator(checks)
         self.removed = removed
         self.random_source = random_source
@@ -346,8 +349,8 @@ class PeerTransport:
 
     def drop_if_unknown(self, peer: Peer) -> None:
         """Drop an unknown peer that has no incoming stream left. It may reconnect later."""
-        is_known = self._peers.get(peer.member_id) is peer
-        if not (self._is_running and peer.is_unknown and is_known and peer.incoming is None):
+        is_current = self._peers.get(peer.member_id) is peer
+        if not (self._is_running and peer.is_unknown and is_current and peer.incoming is None):
             return
         del self._peers[peer.member_id]
         self._stop_peer(peer, Cause.STOPPED)

@@ -68,8 +68,8 @@ class MessageValidator:
         if kind not in _BY_UNKNOWN_PEERS:
             raise PeerError(f"unexpected {kind.name} from unknown member {sender:x}")
         _check_position(message, status)
-        is_claim = kind in _BY_LEADERS and message.term == status.term
-        if is_claim and status.leader_id not in (0, sender):
+        claims_to_lead = kind in _BY_LEADERS and message.term == status.term
+        if claims_to_lead and status.leader_id not in (0, sender):
             raise PeerError(
                 f"{sender:x} claims to lead term {status.term},"
                 f" but the leader is {status.leader_id:x}"

@@ -140,8 +140,9 @@ class ReceivedSnapshots:
         self._on_installed = on_installed
         self._new_versions = new_versions
         self._on_discarded = on_discarded
-        self._arrived: _Installable | None = None  # between the read-back and `end`
-        self._delivered: list[_Installable] = []  # replaced, never changed, as threads read it
+        self._arrived: _Installable | None = None  # set from the read-back until `end`
+        # Other threads read this list, so it is replaced instead of changed in place.
+        self._delivered: list[_Installable] = []
         # The states from the newest complete file, until it is installed or another one starts.
         self._prepared: RestoredSnapshot | None = None
         self._prepared_lock = Lock()
@@ -158,7 +159,8 @@ class ReceivedSnapshots:
         # A second copy would replace the file but name other version files. Raft could then install
         # one copy's file with the other's store.
         if any(
-            snapshot.meta[:2] == meta[:2] and snapshot.level >= V3_ENGINE
+            (snapshot.meta.index, snapshot.meta.term) == (meta.index, meta.term)
+            and snapshot.level >= V3_ENGINE
             for snapshot in self._delivered
         ):
             raise PeerError(f"the snapshot at index {meta.index} is already being installed")

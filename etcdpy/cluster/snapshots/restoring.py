@@ -26,8 +26,8 @@ def restore(rows: Iterable[tuple[int, list[SnapshotRow]]], restorers: Restorers)
     finder = DroppedRowFinder()
     # A full collection would scan the member's current keys: 0.4 s for ten million, with the GIL.
     with gc_paused(generation=1):
-        for number, some in rows:
-            finder.note(number, len(some))
+        for number, block in rows:
+            finder.note(number, len(block))
             restorer = begun.get(number)
             if restorer is None:
                 if number not in restorers:
@@ -37,7 +37,7 @@ def restore(rows: Iterable[tuple[int, list[SnapshotRow]]], restorers: Restorers)
                     )
                 restorer = begun[number] = restorers[number]()
             feed = restorer.feed
-            for row in some:
+            for row in block:
                 feed(row)
         if finder.position is not None:
             raise ContentError("the snapshot lacks a row that an earlier release dropped")

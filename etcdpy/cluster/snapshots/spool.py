@@ -46,7 +46,7 @@ class Spool:
     ) -> None:
         """Add the final blocks and complete the file. `last[0]` must hold only a header row.
 
-        `sync` first makes the files durable that the snapshot names.
+        `sync` is called first, and makes the files that the snapshot names durable.
 
         Raises: ContentError from `verify`, which reads the file back; then call `abort`.
         """

@@ -77,7 +77,7 @@ class SnapshotFiles(Protocol):
         """
 
     def sync(self) -> None:
-        """Make that durable. Blocking. Raises: FatalError."""
+        """Make what `flush` has written durable. Blocking. Raises: FatalError."""
 
     @property
     def is_shrinking_log(self) -> bool:
@@ -221,7 +221,8 @@ class Snapshotter:
             log.warning("postponed the snapshot: %s", error)
             self._retry_s = time.monotonic() + NO_SPACE_RETRY_S
             await spool.abort()
-            # The log before the last snapshot normally waits for this one, which needs its space.
+            # The log before the last snapshot is normally kept until the next one is saved.
+            # Compact it now, because the next snapshot needs its space.
             self._compact(last)
             await self._purge(keeps_fallback=False)
         except (EtcdError, FatalError):
@@ -272,7 +273,8 @@ class Snapshotter:
                 await spool.abort()
                 return None
             for block in _pack_closing_rows(captures):
-                last_blocks += [] if block is None else [block]
+                if block is not None:
+                    last_blocks.append(block)
                 await sleep(0)
         finally:
             for capture in captures.values():
@@ -401,6 +403,7 @@ def _pack_last_rows(captures: Mapping[int, Capture]) -> list[PackedRows]:
         rows = capture.final_rows()
         # A large row fills a block by itself, which `add` then returns.
         blocks.append(packer.add(next(rows)) or packer.end())
+        # `add` returns None until a block is full.
         blocks += filter(None, map(packer.add, rows))
         blocks.append(packer.end())
     return blocks
@@ -409,7 +412,8 @@ def _pack_last_rows(captures: Mapping[int, Capture]) -> list[PackedRows]:
 def _pack_closing_rows(captures: Mapping[int, Capture]) -> Iterator[PackedRows | None]:
     """Yield the blocks of the closing rows, and None after each row that did not fill one."""
     # Create all iterators at once, because a manifest must match the files that `flush` holds.
-    for number, rows in [(number, capture.closing_rows()) for number, capture in captures.items()]:
+    closing_rows = {number: capture.closing_rows() for number, capture in captures.items()}
+    for number, rows in closing_rows.items():
         packer = Packer(number)
         yield from map(packer.add, rows)
         block = packer.end()
