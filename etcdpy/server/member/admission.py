@@ -70,7 +70,10 @@ _CONTESTED: Final = Reason(
 
 
 def listening_s(config: Config) -> float:
-    """Return how long the peers of an earlier store get to dial. One for development has none."""
+    """Return how long the peers of an earlier store get to dial this member.
+
+    An embedded member, or one with the default peer URL, has no such peers and does not wait.
+    """
     is_local = is_embedded() or config.initial_advertise_peer_urls == _DEFAULT_PEER_URLS
     return 0.0 if is_local else LISTEN_MS / 1000
 
@@ -97,7 +100,7 @@ class Admitter:
         self._reports: dict[int, Report] = {}  # the latest, by sender
         self._rejection = ""  # the evidence that this member's ID belongs to another store
         self._mismatched: set[str] = set()  # the URLs that last rejected this cluster ID
-        self._certificate_failures: dict[str, str] = {}  # of the last claims, by URL
+        self._certificate_failures: dict[str, str] = {}  # by URL, if the last claim had one
         self._dials: dict[str, tuple[int, float]] = {}  # the last sender and time, by its URL
         self._foreign_s: dict[int, float] = {}  # the first recent dial of other clusters' members
         self._has_news = asyncio.Event()
@@ -125,7 +128,7 @@ class Admitter:
             self._has_news.set()
 
     def note_history(self, handshake: Handshake) -> None:
-        """Note that a peer asks for a snapshot. It sends no report, but is clearly not blank."""
+        """Count a founder that asks for a snapshot as not blank, although it sends no report."""
         if any(founder.id == handshake.sender for founder in self._founders):
             self._reports.setdefault(handshake.sender, Report(handshake.sender, is_blank=False))
 
@@ -176,7 +179,8 @@ class Admitter:
             listed = self._config.initial_cluster_urls()
             urls = [url for name in listed if name != self._config.name for url in listed[name]]
             own = self._config.initial_advertise_peer_urls
-            self._learn((*urls, *(url for url in self._config.join if url not in own)))
+            urls += [url for url in self._config.join if url not in own]
+            self._learn(tuple(urls))
         while not self._rejection:
             self._has_news.clear()
             # Hear every peer before deciding, because a single one may know of an earlier store.
@@ -191,6 +195,7 @@ class Admitter:
             if self._mismatched and not self._reports:
                 reason = _MISMATCHED
             self._condition.report("admission", reason)
+            # Warn only once, in the last round before the delay reaches its limit.
             if delay_s < limits.backoff_max_s <= 2 * delay_s:
                 senders = " ".join(f"{sender:x}" for sender in sorted(self._reports))
                 log.warning("waiting for admission: %s (responded: [%s])", reason.text, senders)
@@ -198,7 +203,10 @@ class Admitter:
             delay_s = min(2 * delay_s, limits.backoff_max_s)
 
     def _explain_wait(self) -> Reason:
-        """Name a member that dials this one but has not reported. It needs no recovery."""
+        """Return why this store still waits.
+
+        If a member dials this one but has not reported, the remedy is the network, not a recovery.
+        """
         oldest_s = running_loop().time() - DIAL_EXPIRY_S
         for url, (sender, at_s) in self._dials.items():
             if at_s > oldest_s and sender not in self._reports:
@@ -315,8 +323,9 @@ class Admitter:
 
     def _on_handshake(self, handshake: Handshake) -> None:
         is_waiting = self._bindings.records.admission is AdmissionState.WAITING
-        for url in filter(self._urls.__contains__, handshake.peer_urls):
-            self._dials[url] = handshake.sender, running_loop().time()
+        for url in handshake.peer_urls:
+            if url in self._urls:
+                self._dials[url] = handshake.sender, running_loop().time()
         if not admission.is_former_peer(handshake, self._view(), self._bindings):
             if is_waiting and self._learn(handshake.peer_urls):
                 self._has_news.set()

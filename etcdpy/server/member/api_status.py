@@ -62,7 +62,7 @@ class ApiStatus(Method):
         self._logged = warnings
 
     def find_problems(self) -> Iterator[Problem]:
-        """Yield those warnings, except for an open API that has no keys."""
+        """Yield the warnings of `log_changes`, except for an open API that has no keys."""
         has_auth = self._v3.is_enabled() or self._v2.authorizer.store.peek_enabled()
         if self._wants_auth and not has_auth:
             cause = "authentication has been disabled in both APIs, despite --root-password-file"

@@ -127,7 +127,11 @@ class _Users:
         if caller.authorization:
             known = self._v2.authorizer.credential_cache.peek(caller.authorization)
             return b"" if known is None else known.name.encode("utf-8", "surrogateescape")
-        return next(filter(self.is_v2_user, map(str.encode, caller.certificate_names)), b"")
+        for certificate_name in caller.certificate_names:
+            name = certificate_name.encode()
+            if self.is_v2_user(name):
+                return name
+        return b""
 
     def _find_v3(self, token: bytes | None, certificate_names: tuple[str, ...]) -> bytes:
         if not self._has_v3_auth():

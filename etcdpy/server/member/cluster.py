@@ -92,7 +92,7 @@ class ClusterManager:
         )
         transport.on_peer_lost = self._early_election.peer_lost
         transport.on_removed = self._removal_reported
-        self.find_problems: Callable[[], Iterable[Problem]] = tuple
+        self.find_problems: Callable[[], Iterable[Problem]] = lambda: ()
         self._finder = Finder(config, transport)
         self._mover = mover.Mover(
             config, transport, self.members, self.reconfiguration, replica.level
@@ -196,7 +196,8 @@ class ClusterManager:
         replica = self._replica
         directory = self._replica.engine_runner.directory
         reason = ""
-        if replica.transport.is_state_diverged:  # it would also expire leases by that state
+        if replica.transport.is_state_diverged:
+            # A diverged leader sends no snapshots, and would expire leases by its wrong state.
             reason = "its state has diverged"
         elif directory.is_transfer_blocked:
             directory.is_transfer_blocked = False
@@ -214,13 +215,15 @@ class ClusterManager:
         self._stuck_apply.give_up_leadership(self._loop.time(), reason, unfit)
 
     def _removal_reported(self, peer_id: int) -> None:
-        # After a recovery, a returning majority could otherwise elect a leader while it lingers.
+        # Notify Raft at once. After a recovery, a returning majority of removed members could
+        # otherwise elect a leader before they shut down.
         self._replica.driver.step(Message(MessageKind.REMOVED, self._member_id, peer_id))
         self._leave(is_reported_by_peer=True)
 
     def _leave(self, *, is_reported_by_peer: bool) -> None:
         self.members.leave(is_reported_by_peer=is_reported_by_peer)
-        if self._removal_timer is None:  # usually the change is applied here meanwhile
+        if self._removal_timer is None:
+            # Delay the confirmation, because this member usually applies the change meanwhile.
             confirm = self.reconfiguration.confirm_own_removal
             self._removal_timer = self._loop.call_later(LINGER_S / 2, confirm)
 

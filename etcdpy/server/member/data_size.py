@@ -35,5 +35,8 @@ def estimate_data_bytes(replica: Replica) -> int:
 
 def _estimate_index_bytes(index: KeyIndex) -> int:
     parts = index.parts()
-    sizes = [len(part[0]) for part in parts[:: len(parts) // _SAMPLES_MAX + 1] if part]
-    return len(index) * (sum(sizes) // max(1, len(sizes)) + _V3_KEY_BYTES)
+    # Sample the first entry of evenly spaced parts.
+    step = len(parts) // _SAMPLES_MAX + 1
+    sizes = [len(part[0]) for part in parts[::step] if part]
+    average_bytes = sum(sizes) // max(1, len(sizes))
+    return len(index) * (average_bytes + _V3_KEY_BYTES)

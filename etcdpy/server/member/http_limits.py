@@ -7,7 +7,7 @@ _MS_PER_S = 1000
 
 
 def limits_of(settings: LimitSettings) -> Limits:
-    """Return the limits that the settings specify."""
+    """Return the limits that the settings specify. A timeout of 0 becomes None: no timeout."""
     return Limits(
         head_timeout_s=settings.head_timeout_ms / _MS_PER_S or None,
         body_timeout_s=settings.body_timeout_ms / _MS_PER_S or None,

@@ -56,10 +56,11 @@ class BackupGuard:
         self._config = config
         self._archive = open_archive(config)
         self._listing: asyncio.Task[None] | None = None
-        self._expiry_s = -inf  # of the next two
+        # When `_obstacle` and `_has_timeline` become outdated; -inf before the first listing.
+        self._expiry_s = -inf
         self._obstacle = ""
         self._has_timeline = False
-        self._must_restore = False  # instead of acting on the last decision
+        self._must_restore = False  # whether to restore instead of acting on the last decision
         #: For the journal, after a restore.
         self.actions: tuple[tuple[Action, str], ...] = ()
 
@@ -88,7 +89,7 @@ class BackupGuard:
             is_founding = decision.verdict is Verdict.FOUND and all(
                 response.request for response in received
             )
-        # The members that leave the founding to another say what to do too.
+        # A member that leaves the founding to another also reports an obstacle and its remedy.
         new_count = sum(
             response.request is not None and response.request.loss is Loss.NEW
             for response in received
@@ -104,7 +105,7 @@ class BackupGuard:
     def _find_obstacle(self, decision: JoinResponse | None) -> str:
         if running_loop().time() < self._expiry_s:
             return self._obstacle
-        # In the background, because a cluster may appear while the target does not respond.
+        # List in the background, because a cluster may appear while the target does not respond.
         if self._listing is None or self._listing.done():
             self._listing = spawn(self._list(), "listing the backup")
         if decision is not None and decision.verdict is Verdict.WAIT and self._expiry_s > -inf:
@@ -146,9 +147,14 @@ class BackupGuard:
         """Fill the unlocked data directory. After a failure it is fresh, and `review` says why."""
         url = self._archive.target.url
         diallers: set[str] = set()
+
+        def note_first_dialler(urls: tuple[str, ...]) -> None:
+            if not diallers:
+                diallers.update(urls)
+
         waiting = Waiting(
             f"the member is restoring its cluster from {url}",
-            lambda urls: None if diallers else diallers.update(urls),
+            note_first_dialler,
             state=State.REPAIRING,
         )
         log.warning("%s", waiting.condition.refusal)
@@ -191,8 +197,9 @@ class BackupGuard:
         # The start reports any other problem with the directory.
         with suppress(ConfigError, FatalError), closing(self._open()) as data_dir:
             if data_dir.is_incomplete:
+                # Together, `begin_restore` and `begin_creation` remove the files.
                 data_dir.begin_restore(self._config.max_feature_level)
-                data_dir.begin_creation()  # these two remove the files
+                data_dir.begin_creation()
                 abandon(data_dir)
 
     def _open(self) -> DataDir:
@@ -235,8 +242,10 @@ class _GuardedJoiner(Joiner):
         wait = super()._decide_after_loss(former, responses, now_s)
         seeds = self.request.seeds
         joiners = list_joiners(responses)
-        if seeds and not joiners and _can_restore(list_joiners(self._select_listed(responses))):
-            return wait._replace(reason=f"{wait.reason}; {UNLISTED_REMEDY}")
+        if seeds and not joiners:
+            listed_joiners = list_joiners(self._select_listed(responses))
+            if _can_restore(listed_joiners):
+                return wait._replace(reason=f"{wait.reason}; {UNLISTED_REMEDY}")
         # A member that lists only itself has learned of the cluster from others, which are silent.
         if not seeds or not _can_restore(joiners):
             return wait

@@ -39,9 +39,10 @@ INTERVAL_S: Final = 0.25
 DIAL_LASTS_S: Final = 5.0
 
 # These times are in election timeouts.
-#: Until then, the peers may still believe in a leader that has failed.
+#: How long a member without a leader waits before it asks its peers. Until then, they may still
+#: believe in a leader that has failed.
 ASK_AFTER: Final = 1
-#: An ordinary election takes less.
+#: How long without a leader means that there is no quorum. An ordinary election takes less.
 NO_QUORUM_AFTER: Final = 3
 #: How long a peer's leader counts as evidence, so that one late response changes nothing.
 EVIDENCE_LASTS: Final = 3
@@ -87,7 +88,7 @@ class LeftBehindMonitor:
         self._stranger_url = ""  # see `_note_stranger`
         self._stranger_s = float("-inf")
         self._leaderless_s = self._stalled_s = self._behind_s = 0.0  # durations, counted by `tick`
-        self._leader_id = self._term = 0  # of a peer, at `_found_s`
+        self._leader_id = self._term = 0  # the leader and term that a peer reported at `_found_s`
         self._peers_applied = self._own_applied = self._own_written = 0
 
     def tick(self) -> None:
@@ -110,7 +111,7 @@ class LeftBehindMonitor:
         has_evidence = now_s - self._found_s < EVIDENCE_LASTS * self._election_s
         is_cut_off = has_evidence and is_leaderless
         # A stalled member forwards renewals, but only to a leader that has announced itself to it.
-        known_term = replica.status.newest_leader[0]
+        known_term, _ = replica.status.newest_leader
         is_outdated = has_evidence and self._stalled_s > 0 and self._term > known_term
         self._note_stranger()
         condition.update("leader", self._explain_leader(is_cut_off=is_cut_off))
@@ -136,7 +137,10 @@ class LeftBehindMonitor:
             await asyncio.gather(asking, return_exceptions=True)
 
     def _has_leader(self) -> bool:
-        """A member that may not campaign yet would remember a lost leader."""
+        """Return whether this member leads or is connected to its leader.
+
+        The leader's ID is not enough: a member that may not campaign yet remembers a lost leader.
+        """
         replica = self._replica
         leader_id = self._replica.status.leader_id
         return leader_id == replica.member_id or replica.transport.is_active(leader_id)
@@ -145,7 +149,7 @@ class LeftBehindMonitor:
         """Return whether entries wait for the disk, and none was written since the last call."""
         replica = self._replica
         before, self._own_written = self._own_written, replica.storage.last_index()
-        return before == self._own_written < replica.status.last_index
+        return before == self._own_written and self._own_written < replica.status.last_index
 
     def _note_stranger(self) -> None:
         """Note a dial by an unknown member of this cluster that expects another member here."""
@@ -158,7 +162,7 @@ class LeftBehindMonitor:
             return
         now_s = self._loop.time()
         url = dial.peer_urls[0]
-        # Keep to one of several, so that the reason does not change with every dial.
+        # If several members dial, keep one URL, so that the reason does not change with every dial.
         if url == self._stranger_url or now_s - self._stranger_s >= DIAL_LASTS_S / 2:
             self._stranger_url = url
             self._stranger_s = now_s

@@ -29,7 +29,7 @@ class Rotator:
         self._path = path
         self._handle = handle
         self._rotation = rotation
-        self._is_cleaning_up = threading.Lock()
+        self._clean_up_lock = threading.Lock()
 
     def rotate_if_needed(self, size_bytes: int) -> None:
         """Rotate if `size_bytes` more would exceed the limit. On failure, keep the current file."""
@@ -38,7 +38,8 @@ class Rotator:
             return
         stem, suffix = os.path.splitext(self._path)
         now = datetime.now(None if self._rotation.is_local_time else UTC)
-        stamp = now.isoformat(timespec="milliseconds")[:23].replace(":", "-")
+        without_zone = now.replace(tzinfo=None).isoformat(timespec="milliseconds")
+        stamp = without_zone.replace(":", "-")
         rotated = f"{stem}-{stamp}{suffix}"
         if os.path.exists(rotated):  # already rotated in this millisecond
             return
@@ -58,8 +59,8 @@ class Rotator:
         rotation = self._rotation
         stem, suffix = map(glob.escape, os.path.splitext(self._path))
         oldest_s = time.time() - rotation.age_s_max
-        # another process may delete the same files
-        with self._is_cleaning_up, contextlib.suppress(OSError):
+        # Errors are ignored, because another process may delete the same files.
+        with self._clean_up_lock, contextlib.suppress(OSError):
             rotated = glob.glob(f"{stem}-[0-9]*-*-*T*-*-*{suffix}*")
             for number, path in enumerate(sorted(rotated, reverse=True)):
                 is_old = rotation.age_s_max and os.stat(path).st_mtime < oldest_s

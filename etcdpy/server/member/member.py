@@ -256,8 +256,10 @@ class Member:
 
     def _list_observers(self) -> list[Callable[[], None]]:
         """Return the functions that attach the features that record requests, in any order."""
-        audit = [] if self._audit_log is None else [partial(self._attach_audit, self._audit_log)]
-        return [self._attach_usage, *audit]
+        observers: list[Callable[[], None]] = [self._attach_usage]
+        if self._audit_log is not None:
+            observers.append(partial(self._attach_audit, self._audit_log))
+        return observers
 
     def _attach_usage(self) -> None:
         usage_wiring.attach_usage(
@@ -295,7 +297,7 @@ class Member:
         guard_both_apis(self.v2, RootCheck(own), methods)
         self._api_status = ApiStatus(self.v2, own, config)
         self.reporter = Reporter(self.monitor.sources, self.usage, own, self._tls.dialing)
-        self._standing = left_behind.LeftBehindMonitor(
+        self._left_behind = left_behind.LeftBehindMonitor(
             config,
             replica,
             self.cluster.members,
@@ -388,7 +390,7 @@ class Member:
         self._timers.repeat(TICK_INTERVAL_S, self.cluster.check_apply)
         self._timers.repeat(TICK_INTERVAL_S, self._limit_clients)
         self._timers.repeat(TICK_INTERVAL_S, self._space.tick)
-        self._timers.repeat(left_behind.INTERVAL_S, self._standing.tick)
+        self._timers.repeat(left_behind.INTERVAL_S, self._left_behind.tick)
         self._timers.repeat(CLOCKS_INTERVAL_S, self.cluster.clocks.check)
         self._timers.repeat(SYNC_INTERVAL_S, self.replica.expirer.sync)
         name = self._config.name
@@ -443,7 +445,7 @@ class Member:
             steps.push_async_callback(self.replica.stop)
             steps.push_async_callback(self._scrubber.stop)
             steps.push_async_callback(self._values.stop)
-            # The peers go before the components above, to which their messages would give work.
+            # The peers stop before the components above, because their messages would start work.
             steps.push_async_callback(close, self._servers.peers.stop)
             steps.push_async_callback(close, self.replica.transport.stop)
             if self.shipper is not None:
@@ -456,7 +458,7 @@ class Member:
         self._versions.stop()
         self.replica.stop_sweeping()
         await self._checker.stop()
-        await self._standing.stop()
+        await self._left_behind.stop()
         await self.reporter.stop()
         await self.healer.stop()
         self.monitor.stop()

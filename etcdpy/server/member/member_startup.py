@@ -140,7 +140,9 @@ def open_data_dir(config: Config, files: ReservingFiles) -> DataDir:
             "%s held a store, but %s/member was removed or emptied: this member starts without its"
             " data. The files that remain keep the directory from being empty, so a script that"
             " decides whether to restore a backup must test for %s/member",
-            *[data_dir.path] * 3,
+            data_dir.path,
+            data_dir.path,
+            data_dir.path,
         )
     if not data_dir.is_fresh:
         main_log.log(
@@ -163,7 +165,8 @@ async def recover(
     start = None
     problem = ""
     try:
-        with rejecting_connections(listeners.peers) if data_dir.is_fresh else nullcontext():
+        rejecting = rejecting_connections(listeners.peers) if data_dir.is_fresh else nullcontext()
+        with rejecting:
             start = await start_up(config, data_dir, tls.dialing, placement)
     except NoSnapshotError as error:
         if config.force_new_cluster:

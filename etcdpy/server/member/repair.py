@@ -99,7 +99,7 @@ class Directory(NamedTuple):
     files: Files
     open: Callable[[], DataDir]  # locks it
     close: Callable[[DataDir], None]  # may be called twice
-    lock: Callable[[], AbstractContextManager[object]]  # even if it is too damaged to open
+    lock: Callable[[], AbstractContextManager[object]]  # works even if it is too damaged to open
 
 
 def find_need_of(
@@ -112,7 +112,7 @@ def find_need_of(
         return Need(Loss.DAMAGED, keeps_store=True)
     if error is not None:
         return find_need(config, files, error, start, member.admitter.peer_urls)
-    if config.force_new_cluster or removals(start.tree).get(start.member_id) == "":
+    if config.force_new_cluster or _is_removed_by_operator(start):
         log_removal(may_be_only_copy=may_hold_only_copy(start))
         return None
     if has_conflict(files, config.data_dir):
@@ -123,6 +123,11 @@ def find_need_of(
         return need
     committed = member.replica.driver.status.last_committed()
     return need._replace(committed=committed, may_be_only_copy=may_hold_only_copy(start))
+
+
+def _is_removed_by_operator(start: InitialState) -> bool:
+    # Only an automatic removal records a reason.
+    return removals(start.tree).get(start.member_id) == ""
 
 
 def _request_rebuild(start: InitialState, member: Member, error: FatalError | None) -> bool:
@@ -158,7 +163,7 @@ def find_need(
     # A member whose log conflicts with the leader's may hold the only copy of acknowledged writes.
     if loss is None or config.force_new_cluster or has_conflict(files, config.data_dir):
         return None
-    if start is not None and removals(start.tree).get(start.member_id) == "":
+    if start is not None and _is_removed_by_operator(start):
         return None
     log.error("auto-repair: this member must join its cluster again: %s", _cause(config, error))
     if start is None:
@@ -167,9 +172,9 @@ def find_need(
     peer_urls += tuple(url for member in known for url in member.peer_urls)
     if start.bindings.records.admission is not AdmissionState.WAITING:
         return Need(loss, start.member_id, start.cluster_id, peer_urls)
-    # Its IDs came from the flags, and may be those of a member that was removed long ago.
+    # A waiting store got its IDs from the flags, so they may be those of a long-removed member.
     former_id = 0 if loss is Loss.REMOVED else start.member_id
-    return Need(Loss.EMPTY, former_id, 0, peer_urls)
+    return Need(Loss.EMPTY, former_id, peer_urls=peer_urls)
 
 
 def _cause(config: Config, error: Exception) -> str:
@@ -329,14 +334,14 @@ async def _join(
 async def _ask(
     config: Config, files: Files, joiner: Joiner, listeners: Listeners, tls: MemberTls
 ) -> JoinResponse | None:
-    # Admission protects a member that has other initial members.
+    # A member that has other initial members need not listen, because admission protects it.
     listen_s = admission.listening_s(config) if config.join or not joiner.urls else 0.0
-    is_sole = not config.join and [*_listed(config)] == [config.name]
+    is_sole = not config.join and list(_listed(config)) == [config.name]
     async with PeerClient(tls.dialing) as client:
         loop = JoinLoop(joiner, client, Credentials.of(config), is_sole=is_sole)
         clients = [*listeners.clients, *listeners.metrics]
         async with serving(loop.waiting, clients, listeners.peers, tls):
-            # Otherwise each restart would be given a new member ID, and fail to store it.
+            # Wait for room, or each restart would be given a new member ID and fail to store it.
             while path := _find_full_disk(files, layout_of(config)):
                 loop.explain(f"the disk of {path} is full; free some space")
                 await sleep(RETRY_MAX_S)

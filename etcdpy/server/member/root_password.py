@@ -81,8 +81,8 @@ class RootPassword:
     ) -> None:
         if is_protected():
             return
-        # Before, because a start that finds authentication enabled after a crash names no users.
-        known = {*list_users()}
+        # Log the users first. After a crash, a start that finds authentication enabled logs none.
+        known = set(list_users())
         _report_users(api, known)
         while not is_protected():
             try:
@@ -92,7 +92,8 @@ class RootPassword:
                     self._report_obstacle(api, error.cause.decode(errors="replace"))
                 await sleep(RETRY_INTERVAL_S)
         log.log(NOTICE, "--root-password-file: the %s API now has authentication", api)
-        _report_users(api, {*list_users()} - known)  # added through a member without the flag
+        # Users may have been added meanwhile, through a member without the flag.
+        _report_users(api, set(list_users()) - known)
 
     def _report_obstacle(self, api: str, cause: str) -> None:
         text = f"--root-password-file cannot enable authentication on the {api} API yet"
@@ -141,7 +142,7 @@ class RootPassword:
             await self._propose_v2(self._replace(_V2_ROOT, root.value))
 
     async def _propose_v2(self, command: Command) -> None:
-        """The crash test and the simulator interrupt each step here."""
+        """Propose one step. The crash test and the simulator patch this to interrupt each step."""
         await self._v2.propose(command)
 
     def _replace(self, path: bytes, value: bytes) -> Command:

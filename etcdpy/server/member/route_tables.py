@@ -14,9 +14,12 @@ from etcdpy.server.v2.routes import ExchangeRoute, Route, Routes, not_found
 from etcdpy.server.v3.gateway.entry import PREFIXES as GATEWAY_PREFIXES
 from etcdpy.server.v3.maintenance.corruption import HASH_PATH
 
+#: In place of a route's allowed methods: the handler checks the method itself, if at all.
+_UNCHECKED = b""
+
 _FOR_METRICS = {
     b"/health": Route(ops.get_health, b"GET,HEAD"),
-    b"/metrics": Route(ops.get_metrics, b""),
+    b"/metrics": Route(ops.get_metrics, _UNCHECKED),
     **{path: Route(ops.get_checks, b"GET,HEAD") for path in ops.CHECK_PATHS},
 }
 _FOR_CLIENTS = {
@@ -35,10 +38,10 @@ _CLIENT_SUBTREES = {
     plans.PREFIX: Route(ExchangeRoute.KEYS_API, plans.ALLOWED),
     plans.RAW_PREFIX: Route(ExchangeRoute.KEYS_API, plans.ALLOWED),
     member_requests.PREFIX: Route(members.serve_members, members.ALLOWED),
-    auth.USERS_PATH: Route(auth.serve_users, b""),
-    auth.ROLES_PATH: Route(auth.serve_roles, b""),
+    auth.USERS_PATH: Route(auth.serve_users, _UNCHECKED),
+    auth.ROLES_PATH: Route(auth.serve_roles, _UNCHECKED),
 }
-_GATEWAY = {prefix: Route(ExchangeRoute.GATEWAY, b"") for prefix in GATEWAY_PREFIXES}
+_GATEWAY = {prefix: Route(ExchangeRoute.GATEWAY, _UNCHECKED) for prefix in GATEWAY_PREFIXES}
 _DISCOVERY = {discovery_service.PATH: Route(discovery_service.make_token, b"GET", is_metered=True)}
 _FOR_PEERS = {
     b"/version": Route(ops.get_peer_version, b"GET"),
@@ -56,9 +59,11 @@ _FOR_PEERS = {
 }
 
 _NO_CONSOLE = not_found("The web console is off. Start the member with --enable-console.")
+#: The response to a path that has no route, by the path's prefix.
 _MISSING = {
     b"/ui/": _NO_CONSOLE,
-    b"/v3": NOT_FOUND,  # the client of an older gateway has no use for the paths of v2
+    # A client of an older v3 gateway gets a plain 404, because the hint below is about v2.
+    b"/v3": NOT_FOUND,
     b"/": not_found(
         "Keys are at /v2/keys/KEY, their plain values at /v2/raw/KEY,"
         " and the web console (--enable-console) at /ui/."
@@ -70,7 +75,7 @@ _MISSING_WITHOUT_V2 = {
     b"/": not_found("The v2 API is off. Start the member with --enable-v2=true, or use v3."),
 }
 _WRONG_PORT = not_found("This port is not for clients. Use a URL of --listen-client-urls.")
-_FOR_CLIENTS_ONLY = dict.fromkeys((b"/ui/", b"/v2/keys/", b"/v2/raw/", b"/v3/"), _WRONG_PORT)
+_MISSING_ON_PEER_PORT = dict.fromkeys((b"/ui/", b"/v2/keys/", b"/v2/raw/", b"/v3/"), _WRONG_PORT)
 
 CLIENT_ROUTES = Routes(_FOR_CLIENTS, {**_CLIENT_SUBTREES, **_GATEWAY}, missing=_MISSING)
 CLIENT_ROUTES_WITHOUT_V2 = Routes(
@@ -88,5 +93,5 @@ PEER_ROUTES = Routes(
     _FOR_PEERS,
     {b"/raft/stream": Route(ExchangeRoute.PEERS, b"GET")},
     has_cors=False,
-    missing=_FOR_CLIENTS_ONLY,
+    missing=_MISSING_ON_PEER_PORT,
 )

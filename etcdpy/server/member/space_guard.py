@@ -81,7 +81,7 @@ class SpaceGuard:
         self._history_bytes = 0
         self._is_measuring = False
         self._is_log_paused = False
-        self._last_notice = b""  # since the last tick
+        self._last_notice = b""  # the notice sent since the last tick, if any
         # FULL_NOTICE is a prefix of PAUSED_NOTICE, so this handler receives both.
         replica.transport.services.register(FULL_NOTICE, self._on_message)
         replica.snapshotter.has_room = self._has_room_for_snapshot
@@ -159,9 +159,10 @@ class SpaceGuard:
         is_full = self.disk.room >= Room.FULL
         replica.condition.update("disk space", _FULL if is_full else None)
         self._peers.update(status.conf.voters, self._loop.time(), is_full=is_full)
+        # From this feature level on, members notify each other of full disks.
         is_informed = replica.level.has(DISK_SAFETY)
         is_leader = status.role is Role.LEADER
-        is_blocked = not self._peers.has_quorum_room if is_informed else is_full
+        is_blocked = (not self._peers.has_quorum_room) if is_informed else is_full
         v3.size.is_disk_full = is_blocked
         v3.size.is_own_disk_full = is_full
         replica.condition.update("peers' space", self._explain_block() if is_blocked else None)
@@ -172,7 +173,8 @@ class SpaceGuard:
         # A follower that pauses its log would not see the alarm, and so would never clear it.
         if is_blocked and v3.is_serving and (is_leader or not is_informed):
             self._alarm.raise_for_disks(self._peers.full_voters)
-        self._pause_log(is_spare=is_informed and not (is_leader or self._peers.is_needed))
+        is_spare = is_informed and not is_leader and not self._peers.is_needed
+        self._pause_log(is_spare=is_spare)
         if is_informed:
             self._notify_peers()
         if is_informed and is_full:
@@ -187,9 +189,8 @@ class SpaceGuard:
         is_saving = room >= Room.HALF_RESERVE and self._peers.has_quorum_room
         # Catching up would use the rest of the reserve.
         is_lagging = room >= Room.FULL and self._is_log_paused
-        is_paused = self.disk.is_serving and (
-            room is Room.EXHAUSTED or (is_spare and (is_saving or is_lagging))
-        )
+        spares_reserve = is_spare and (is_saving or is_lagging)
+        is_paused = self.disk.is_serving and (room is Room.EXHAUSTED or spares_reserve)
         if is_paused == self._is_log_paused:
             return
         self._is_log_paused = is_paused

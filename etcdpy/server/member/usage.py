@@ -52,5 +52,5 @@ def attach_usage(
     servers.clients.set_usage(usage, limiter)
     assert servers.clients.grpc is not None
     policies = policies_of(servers.local.methods)
-    for server in (servers.clients.grpc, servers.local):  # the gateway calls the second
+    for server in (servers.clients.grpc, servers.local):  # the gateway calls `servers.local`
         server.set_usage(usage, limiter, policies)
