@@ -59,7 +59,9 @@ def resolve(values: Mapping[str, object]) -> dict[str, object]:
     Raises: ConfigError, with etcd's message, if a setting is given under both names.
     """
     resolved = {flag: value for flag, value in values.items() if flag not in NEW_NAMES}
-    for flag in (flag for flag in RENAMED if flag in values):
+    for flag in RENAMED:
+        if flag not in values:
+            continue
         old = PREFIX + flag
         if old in values:
             raise ConfigError(
@@ -78,13 +80,13 @@ def _apply_gates(gates: Mapping[str, bool], values: dict[str, object]) -> None:
     """Set the flags that correspond to `gates` in `values`. Raises: ConfigError."""
     without_flag = []
     for name, (stage, flag) in GATES.items():
-        everything = ALL_OF_STAGE[stage]
+        stage_gate = ALL_OF_STAGE[stage]
         if not flag:
-            if gates.get(name, gates.get(everything)):
+            if gates.get(name, gates.get(stage_gate)):
                 without_flag.append(f"{name}=true")
         elif name not in gates:
-            if everything in gates:
-                values.setdefault(flag, gates[everything])
+            if stage_gate in gates:
+                values.setdefault(flag, gates[stage_gate])
         elif flag in values:
             new = f"--{GATES_FLAG}={name}={str(gates[name]).lower()}"
             raise ConfigError(

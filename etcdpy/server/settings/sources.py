@@ -181,7 +181,9 @@ def read_environment(
             if logs_used:
                 shown = redact(flag, text)
                 pkg_flags_log.info("recognized and used environment variable %s=%s", env, shown)
-    for env in (env for env in environ if env not in used):
+    for env in environ:
+        if env in used:
+            continue
         if env in on_line:
             raise EnvironmentConflictError(
                 f'conflicting environment variable "{env}" is shadowed by corresponding'
@@ -211,7 +213,7 @@ def suggest_flag(name: str, spell: Callable[[str], str], similarity_min: float =
 
     name = name.lower().replace("_", "-")
     known = [*_BY_FLAG, CONFIG_FILE_FLAG, VERSION_FLAG]
-    flags = _USUAL_NAMES.get(name) or get_close_matches(name, known, 1, similarity_min)
+    flags = _USUAL_NAMES.get(name) or get_close_matches(name, known, n=1, cutoff=similarity_min)
     return f"did you mean {' and '.join(map(spell, flags))}?" if flags else ""
 
 
@@ -268,7 +270,8 @@ def settings_by_name(by_flag: Mapping[str, object]) -> dict[str, object]:
     validate_no_effect_flags(resolved)
     if resolved.get("pre-vote") is False:
         log.warning('"--pre-vote=false" has no effect: every election begins with a pre-vote')
-    # Wrappers have a variable of this name, and one member is what they get without --join.
+    # Wrapper scripts have their own ETCD_CLUSTER_SIZE. A size of 1 is accepted without --join,
+    # because they then get a single member anyway.
     if resolved.get("cluster-size") == 1 and not resolved.get("join"):
         log.warning('"--cluster-size" has no effect without --join')
         del resolved["cluster-size"]

@@ -46,6 +46,7 @@ from etcdpy.server.settings.yaml_encoding import INVALID_YAML, WRONG_TYPE, Confi
 from etcdpy.server.settings.yaml_nodes import FLOAT, json_type, line_of, parse, tag_of
 
 #: Keys whose value is a nested map of settings.
+#: They are the prefixes of the settings' keys that end before a dot.
 MAPS = frozenset(row.key[:at] for row in FIELDS for at, char in enumerate(row.key) if char == ".")
 #: The Go types that etcd's error names when such a key does not hold a map.
 _STRUCTS = {
@@ -167,15 +168,16 @@ def _explain_unknown(name: str) -> str:
     old = removed_flag_hint(name)
     if old:
         return f"; {old}"
-    last = name.rpartition(".")[2]
+    _, _, last = name.rpartition(".")
+    is_nested = last != name
     for row in FIELDS:
         key = row.key
-        if name == row.flag or (last == key.rpartition(".")[2] and last != name):
-            outer, _, inner = key.rpartition(".")
+        outer, _, inner = key.rpartition(".")
+        if name == row.flag or (is_nested and last == inner):
             return f': put "{inner}" under {outer}' if outer else f': "{key}" is a top-level key'
-        if name == key.rpartition(".")[2]:
-            return f": it belongs under {key.rpartition('.')[0]}"
-    close = difflib.get_close_matches(last, [*_BY_KEY, *NO_EFFECT_FLAGS], 1, 0.8)
+        if name == inner:
+            return f": it belongs under {outer}"
+    close = difflib.get_close_matches(last, [*_BY_KEY, *NO_EFFECT_FLAGS], n=1, cutoff=0.8)
     if close:
         return f': did you mean "{close[0]}"?'
     usual = suggest_flag(name, lambda flag: f'"{flag}"', similarity_min=1.0)
@@ -241,11 +243,9 @@ def _to_flag_syntax(value_type: ValueType, text: str) -> str:
             raise ValueError("a fraction")
         return str(int(float(text)))
     # Accept `yes`, `no`, `on` and `off` in upper or lower case, as YAML does for booleans.
-    return (
-        text.lower()
-        if text.lower() in _YAML_BOOLEANS and value_type not in (STRING, STRING_LIST)
-        else text
-    )
+    if text.lower() in _YAML_BOOLEANS and value_type not in (STRING, STRING_LIST):
+        return text.lower()
+    return text
 
 
 def _plain(node: yaml.Node) -> str:
@@ -265,11 +265,8 @@ def _plain(node: yaml.Node) -> str:
 def _type_error(setting: Setting, node: yaml.Node) -> ConfigFileError:
     """Return the error for a value whose type does not match its setting."""
     given_type = json_type(node)
-    if given_type == "number" and setting.value_type.yaml_type not in (
-        "bool",
-        "string",
-        "[]string",
-    ):
+    wants_number = setting.value_type.yaml_type not in ("bool", "string", "[]string")
+    if given_type == "number" and wants_number:
         given_type = f"number {node.value}"
     struct = "securityConfig" if "." in setting.key else "configYAML"
     shown = _NODE_DESCRIPTIONS.get(type(node)) or go_quote(node.value)

@@ -126,7 +126,8 @@ def _explain(error: yaml.MarkedYAMLError, text: str) -> ConfigFileError:
     problem = str(error.problem)
     marks = [mark for mark in (error.problem_mark, error.context_mark) if mark is not None]
     is_unclosed = any(part in problem for part in _UNCLOSED_CONSTRUCT_ERRORS)
-    mark = marks[-1 if is_unclosed else 0]
+    # The context's mark, which is last, is where the unclosed construct starts.
+    mark = marks[-1] if is_unclosed else marks[0]
     lines = text.split("\n")[: mark.line + 1]
     while len(lines) > 1 and not lines[-1].strip():  # report the last line that is not blank
         lines.pop()
@@ -136,7 +137,8 @@ def _explain(error: yaml.MarkedYAMLError, text: str) -> ConfigFileError:
         (message for part, message in _CAUSES.items() if part in problem), "invalid YAML syntax"
     )
     if "cannot start any token" in problem:
-        if "\t" in here[: len(here) - len(here.lstrip())]:
+        indentation = here.removesuffix(here.lstrip())
+        if "\t" in indentation:
             cause = "the line is indented with a tab: use spaces"
         else:
             cause = f"a value that begins with {here[mark.column : mark.column + 1]} needs quotes"

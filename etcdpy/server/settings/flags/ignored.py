@@ -127,4 +127,5 @@ def removed_flag_hint(flag: str) -> str:
     if flag not in REMOVED_FLAGS:
         return ""
     successor = REMOVED_FLAGS[flag]
-    return f"etcd 3 removed this flag: {f'use {successor}' if successor else 'leave it out'}"
+    advice = f"use {successor}" if successor else "leave it out"
+    return f"etcd 3 removed this flag: {advice}"
