@@ -51,7 +51,7 @@ class AsyncCaller:
         if self.session.is_closed:
             raise closed_error()
         self.check_loop()
-        # Not raised, because calls that need no timer succeed, and programs rely on that.
+        # A frozen clock is only logged: calls that need no timer succeed, and programs rely on it.
         if not self._has_reported_clock and frozen_loops.is_frozen(self.loop):
             self._has_reported_clock = True
             log.error("%s", frozen_loops.ADVICE)

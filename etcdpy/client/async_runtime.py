@@ -107,7 +107,8 @@ class AsyncRuntime:
             if not self._is_joined:
                 self.start(work, name)
 
-        self._tasks.add(task := spawn(run(), name))
+        task = spawn(run(), name)
+        self._tasks.add(task)
         task.add_done_callback(on_done)
 
     def call_from_finalizer(self, close: Callable[[], None]) -> None:

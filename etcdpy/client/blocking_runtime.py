@@ -41,7 +41,8 @@ class BlockingRuntime:
         self.credentials = settings.credentials
         self._caller = caller
         self._settings = settings
-        # An ordered set. Without fork hooks, a child would take its parent's threads for alive.
+        # This is an ordered set for each process. If a fork skips Python's hooks, the parent's
+        # threads still look alive in the child.
         self._threads = PerProcess[dict[threading.Thread, None]](dict)
 
     def resolve_timeout_s(self, timeout: float | None) -> float:

@@ -11,7 +11,7 @@ import socket
 import ssl
 from typing import Any, Final
 
-#: In an order in which Python accepts all combinations.
+#: The settings to copy. In this order, Python accepts every combination of their values.
 _COPIED: Final = (
     "check_hostname",
     "verify_mode",
@@ -64,6 +64,7 @@ class _BorrowedContext(ssl.SSLContext):
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.set_alpn_protocols(["h2"])
         for name in _COPIED:
-            if getattr(context, name) != (value := getattr(self.original, name)):
+            value = getattr(self.original, name)
+            if getattr(context, name) != value:
                 setattr(context, name, value)
         return context

@@ -25,7 +25,7 @@ def result_of(
     call: Call[T], result: CallResult, endpoints: Sequence[str], timeout_s: float | None
 ) -> T:
     """Return the decoded response. Raises: Error if the call failed."""
-    if result.status.code:
+    if result.status.code:  # OK is 0
         raise error_of(
             result.status,
             may_have_applied=_may_have_applied(call, result),

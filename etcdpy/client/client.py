@@ -135,7 +135,8 @@ class Client(KvMethods):
 
         Locks and leaderships are released. Other leases are no longer renewed, and expire.
         """
-        # Not through `Caller.track`: with that cycle, a dropped client would keep its sockets.
+        # Closing the keeper through `Caller.track` would create a reference cycle, and a dropped
+        # client would then keep its sockets open.
         with closing(self._caller):
             finish(self._keeper.close())
 

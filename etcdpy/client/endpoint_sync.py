@@ -28,7 +28,8 @@ class EndpointSync:
         self._settings = settings
         self._replace = replace
         self._is_stopped = False
-        self._wakeups: dict[int, Callable[[], None]] = {}  # by process, because threads do not fork
+        # The key is a process ID, because a forked child must start its own background work.
+        self._wakeups: dict[int, Callable[[], None]] = {}
 
     async def sync(self, timeout: float | None) -> tuple[str, ...]:
         """Replace the endpoints, unless no member has a usable URL. Raises: Error."""
@@ -58,7 +59,8 @@ class EndpointSync:
             while not self._is_stopped:
                 try:
                     # A client without a timeout must not wait for one member list for ever.
-                    await self.sync(min(self._runtime.resolve_timeout_s(None), max(interval_s, 10)))
+                    limit_s = max(interval_s, 10)
+                    await self.sync(min(self._runtime.resolve_timeout_s(None), limit_s))
                     is_failing = False
                 except ClientClosedError:
                     return

@@ -8,8 +8,8 @@ from etcdpy.base.go.durations import NS_PER_S, parse_duration_ns
 from etcdpy.http.grpc.endpoints import usable_endpoints
 
 _FILES: Final = {"ca_file": "CACERT", "cert_file": "CERT", "key_file": "KEY"}
-#: Ignoring one of these would select another cluster or identity than etcdctl's. Each has the
-#: argument that replaces it.
+#: The unsupported variables, each with the argument that replaces it. Ignoring one would select
+#: another cluster or identity than etcdctl's.
 _UNSUPPORTED: Final = {
     "DISCOVERY_SRV": "endpoints",
     "CONTEXT": "endpoints",
@@ -60,10 +60,11 @@ def _endpoints() -> list[str]:
     for text, endpoint in usable_endpoints(texts).items():
         scheme, separator, _ = text.partition("://")
         prefix = scheme + separator if separator else default_scheme
-        # In a URL, the sign before an IPv6 zone is escaped.
+        # In a URL, the "%" before an IPv6 zone is escaped.
         address = endpoint.authority.replace("%", "%25") if prefix else endpoint.authority
         endpoints.append(prefix + address if endpoint.port else text)
-    return endpoints or texts  # the constructor explains what is wrong with them
+    # If no endpoint is usable, pass them on, so that the constructor explains what is wrong.
+    return endpoints or texts
 
 
 def _boolean(name: str, *, default: bool) -> bool:

@@ -68,7 +68,7 @@ _BY_CODE: Final[dict[int, type[RequestError]]] = {
 }
 #: The advice for a connection failure whose text contains the key. The first match counts.
 _CONNECTION_ADVICE: Final = {
-    "; ": "",  # the client core has already added its own
+    "; ": "",  # a semicolon means that the client core has already added advice
     "certificate verify failed": "Check ca_file=, and that the certificate names this host.",
     "TLS handshake": "Check the endpoint's scheme, cert_file= and key_file=.",
     "too many open files": "Raise the limit with `ulimit -n`, or close unused watches and clients.",
@@ -100,10 +100,10 @@ def error_of(
     kind: type[RequestError]
     if code == Code.UNAVAILABLE or (code == Code.DEADLINE_EXCEEDED and cause):
         reason = text if code == Code.UNAVAILABLE else cause
-        if len(endpoints) == 1:  # name it only once
-            reason = reason.removeprefix(f"{where}: ").removeprefix(
-                f"{where.partition('://')[2]}: "
-            )
+        if len(endpoints) == 1:
+            # The message names the endpoint, so the reason need not repeat it.
+            _, _, address = where.partition("://")
+            reason = reason.removeprefix(f"{where}: ").removeprefix(f"{address}: ")
         state = "is unavailable" if code == Code.UNAVAILABLE else f"was not available {within}"
         kind = exceptions.UnavailableError
         code = Code.UNAVAILABLE
@@ -129,11 +129,12 @@ def error_of(
 def _effective_code(status: Status, *, has_deadline: bool) -> int:
     """Return the code that a status means; etcd reports a timeout or a shutdown in several ways."""
     is_reset = "RST_STREAM" in status.text
-    if status.text == TIMED_OUT.text or (
-        is_reset and has_deadline and status.code == Code.CANCELED
-    ):
+    is_reset_at_deadline = is_reset and has_deadline and status.code == Code.CANCELED
+    if status.text == TIMED_OUT.text or is_reset_at_deadline:
         return Code.DEADLINE_EXCEEDED
-    return Code.UNAVAILABLE if is_reset or status.text == CANCELED.text else status.code
+    if is_reset or status.text == CANCELED.text:
+        return Code.UNAVAILABLE
+    return status.code
 
 
 def status_of_reason(reason: str) -> Status:

@@ -42,7 +42,8 @@ class Watch:
         self._channel = caller.pool.dedicate()
         # A watch that is dropped without `close`, as after `break`, must not keep its connection.
         self._release = weakref.finalize(self, self._channel.retire)
-        self._release.atexit = False  # it would make a daemon thread's wait fail during the exit
+        # Retiring the channel at exit would make a daemon thread's wait fail.
+        self._release.atexit = False
         self._watcher = Watcher(self._channel)
         self._watcher.listen(state.log)
         self._watcher.add(state.options, state.start_revision)

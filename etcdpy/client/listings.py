@@ -19,7 +19,7 @@ class AsyncListing:
     __slots__ = ("_read", "_runtime", "_timeout")
 
     def __init__(self, runtime: Runtime, read: PagedRead, timeout: float | None, /) -> None:
-        to_timeout_s(timeout, None)
+        to_timeout_s(timeout, None)  # raises now if the timeout is invalid
         self._runtime = runtime
         self._read = read
         self._timeout = timeout

@@ -112,7 +112,9 @@ class Namespace:
 
     def _strip(self, key: bytes) -> bytes | None:
         """Return None for a key outside the namespace, which only a lease can report."""
-        return (key[len(self._prefix) :] or None) if key.startswith(self._prefix) else None
+        if not key.startswith(self._prefix):
+            return None
+        return key[len(self._prefix) :] or None
 
 
 class _Stream:
@@ -156,7 +158,7 @@ class _WatchStream:
 
     async def poll(self, until_s: float) -> bytes | None:
         message = await self._inner.poll(until_s)
-        return message and self._namespace.strip_from_watch(message)
+        return self._namespace.strip_from_watch(message) if message else message
 
 
 def _nested(rules: _Rules) -> Callable[[bytes], bytes]:
@@ -174,7 +176,8 @@ def _rewrite(rules: _Rules, message: bytes) -> bytes:
         elif reader.wire_type == LENGTH_DELIMITED:
             data = reader.bytes("field")
             rule = rules.get(reader.field)
-            if (changed := data if rule is None else rule(data)) is not None:
+            changed = data if rule is None else rule(data)
+            if changed is not None:
                 parts.append(length_delimited(tag, changed))
         else:
             reader.skip()  # none of the fields that the client knows has another wire type

@@ -41,7 +41,8 @@ class RevisionFilter(NamedTuple):
         """Set the limits. A maximum of 0 is rejected, because etcd would read it as no limit."""
         for name, value in self._asdict().items():
             if value is not None:
-                setattr(request, name, to_int(value, name, 1 if name.startswith("max") else 0))
+                minimum = 1 if name.startswith("max") else 0
+                setattr(request, name, to_int(value, name, minimum))
 
 
 class _Sorter:
@@ -106,7 +107,8 @@ class PagedRead:
         self._sort_by = sort_by
         self._sorter: _Sorter | None = None
         self._pager = Pager(copy(request))
-        if request.sort_target and self._pager.request.limit != request.limit:  # several pages
+        may_need_several_pages = self._pager.request.limit != request.limit
+        if sort_by != "key" and may_need_several_pages:
             self._sort_in_client()
         self._has_more = True
         self._pages_count = 0
@@ -140,7 +142,8 @@ class PagedRead:
         self._pager = Pager(self._request)
 
     def _on_page(self, number: int, data: bytes) -> None:
-        if number != self._pages_count:  # two tasks share the listing, and both have fetched it
+        # If two tasks share the listing, the other one may have added this page already.
+        if number != self._pages_count:
             return
         self._pages_count += 1
         fields = read_fields(data, numbers.RANGE_RESPONSE_KVS)

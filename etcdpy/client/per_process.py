@@ -22,6 +22,7 @@ class PerProcess(Generic[_T]):
         pid = os.getpid()
         if (value := self._by_pid.get(pid)) is None:
             value = self._by_pid.setdefault(pid, self._make())
-            for ancestor in self._by_pid.copy().keys() - {pid}:  # a descendant may get its ID
+            # Forget the ancestors' values, because a descendant may reuse one of their IDs.
+            for ancestor in self._by_pid.copy().keys() - {pid}:
                 self._by_pid.pop(ancestor, None)
         return value

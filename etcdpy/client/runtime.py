@@ -173,7 +173,8 @@ async def run_at(
 
 def settings_for(settings: Settings, endpoint: str) -> Settings:
     """Return a client's settings with another endpoint. Raises: TypeError, ValueError."""
-    endpoints = make_settings([endpoint], None, None, settings.tls, None).endpoints
+    checked = make_settings([endpoint], user=None, password=None, tls=settings.tls, timeout=None)
+    endpoints = checked.endpoints
     if len(endpoints) > 1:
         raise ValueError(f"endpoint must be the URL of one member, not {endpoint!r}")
     return settings._replace(endpoints=endpoints)

@@ -58,7 +58,7 @@ def explains_foreign_arguments(init: Callable[P, None]) -> Callable[P, None]:
     @wraps(init)
     def checked(*args: P.args, **kwargs: P.kwargs) -> None:
         name = type(args[0]).__name__
-        if len(args) > 2:
+        if len(args) > 2:  # `self` and the endpoints
             raise TypeError(f"{name}() takes only the endpoints by position; {_AS_URL}")
         for keyword in kwargs:
             if keyword in _REPLACEMENTS:
@@ -94,12 +94,15 @@ def make_settings(
 
 
 def _split(endpoints: object) -> list[str]:
-    is_list = isinstance(endpoints, Iterable) and not isinstance(endpoints, (str, bytes))
+    items: Iterable[object] = [endpoints]
+    if isinstance(endpoints, Iterable) and not isinstance(endpoints, (str, bytes)):
+        items = endpoints
     texts: list[str] = []
-    for item in endpoints if is_list and isinstance(endpoints, Iterable) else [endpoints]:
+    for item in items:
         if not isinstance(item, str):
             raise TypeError(f"an endpoint must be a str, not {type(item).__name__}; {_AS_URL}")
-        if "@" in item and not item.startswith("unix"):  # do not repeat the password
+        if "@" in item and not item.startswith("unix"):
+            # The message omits the endpoint, which may contain a password.
             raise ValueError("an endpoint must not contain credentials; use user= and password=")
         texts += filter(None, map(str.strip, item.split(",")))
     # gRPC and etcdctl also take `unix:PATH`.
@@ -118,7 +121,9 @@ def _check_endpoint(text: str, *, has_tls: bool) -> None:
             f"invalid endpoint {text!r}; expected http://HOST:PORT, https://HOST:PORT, HOST:PORT"
             " or unix://PATH (etcd's usual port is 2379)"
         )
-    if not endpoint.path and text.rpartition("://")[2].partition("/")[2]:
+    _, _, after_scheme = text.rpartition("://")
+    _, _, url_path = after_scheme.partition("/")
+    if url_path and not endpoint.path:  # `endpoint.path` is the file of a Unix socket
         raise ValueError(f"invalid endpoint {text!r}; remove the path after the port")
     if has_tls and not endpoint.is_tls:
         raise ValueError(
@@ -169,7 +174,7 @@ def to_interval_s(interval: object) -> float | None:
         return None
     if isinstance(interval, bool) or not isinstance(interval, (int, float)):
         raise TypeError(f"auto_sync_interval must be a number of seconds or None, not {interval!r}")
-    if not interval > 0:
+    if not interval > 0:  # also rejects NaN
         raise ValueError(f"auto_sync_interval must be positive or None, not {interval!r}")
     return interval
 
@@ -180,7 +185,8 @@ def _to_path(value: object, name: str) -> str:
     if not isinstance(value, (str, os.PathLike)):
         raise TypeError(f"{name} must be the path of a PEM file, not {type(value).__name__}")
     path = os.fsdecode(value)
-    if "-----BEGIN" in path:  # do not repeat a private key
+    if "-----BEGIN" in path:
+        # The message omits the value, which may be a private key.
         raise ValueError(f"{name} must be the path of a PEM file, not its content")
     if not os.path.isfile(path):
         raise ValueError(f"{name} must be the path of a PEM file, but {path!r} is not a file")

@@ -31,8 +31,9 @@ def converting(
 
     If `convert` is a class, it becomes the method's return type.
     """
-    # The parameters are real, as in `dataclasses`. `functools.wraps` would copy a `__signature__`
-    # with its `self`, and `Mock(spec=Client)` would follow a `__wrapped__` and make an AsyncMock.
+    # The method is generated from source, as in `dataclasses`, so that it has real parameters.
+    # Faking them fails: `functools.wraps` would copy a `__signature__` with its `self`, and
+    # `Mock(spec=Client)` would follow a `__wrapped__` and make an AsyncMock.
     code = twin.__code__
     positional = code.co_varnames[: code.co_argcount]
     keywords = code.co_varnames[code.co_argcount :][: code.co_kwonlyargcount]

@@ -254,7 +254,9 @@ def txn(compare: object = (), success: object = (), failure: object = ()) -> Cal
     """Execute a transaction. One that only reads is retried like a read."""
     request = _txn_request(compare, success, failure)
     is_read = _is_read_only(request)
-    return Call(_TXN_PATH, request.encode(), decode_txn, is_read, is_read)
+    return Call(
+        _TXN_PATH, request.encode(), decode_txn, is_idempotent=is_read, is_read_only=is_read
+    )
 
 
 def _txn_request(compare: object, success: object, failure: object) -> messages.TxnRequest:

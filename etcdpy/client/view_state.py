@@ -44,7 +44,8 @@ class ViewState:
     def __init__(self) -> None:
         self.revision = 0
         self._kvs: dict[bytes, KeyValue] = {}
-        self._snapshot: ViewSnapshot | None = None  # of the current revision, once requested
+        # This caches the snapshot of the current revision, once a reader has asked for it.
+        self._snapshot: ViewSnapshot | None = None
         self._mutex = PerProcess(RLock)  # reentrant, because a signal handler may read the view
         #: The changes that `on_change` has not finished with, with `prev_kv`. Each is noted before
         #: it is made, so that a child which is forked at any moment can report it.
@@ -89,10 +90,11 @@ class ViewState:
         events = [
             Event(EventType.PUT, kv, old.get(key)) for key, kv in kvs.items() if kv != old.get(key)
         ]
-        events += [
-            Event(EventType.DELETE, KeyValue(key, b"", 0, revision, 0, 0), old[key])
-            for key in old.keys() - kvs.keys()
-        ]
+        for key in old.keys() - kvs.keys():
+            deleted = KeyValue(
+                key, b"", create_revision=0, mod_revision=revision, version=0, lease=0
+            )
+            events.append(Event(EventType.DELETE, deleted, old[key]))
         self.unreported += sorted(events, key=lambda event: event.key)
         with self._mutex.get():
             self._kvs = kvs

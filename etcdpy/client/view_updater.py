@@ -71,7 +71,8 @@ class ViewUpdater:
         self._is_starting = False
         self._on_change: _Callback | None = None
         self._has_reported = False  # the first callback is made even without events
-        self._worker_pid = self._readers_pid = os.getpid()  # readers elsewhere must wait
+        # Readers in a process other than `_readers_pid` must first wait for a new worker.
+        self._worker_pid = self._readers_pid = os.getpid()
         self._restart = PerProcess(_Restart)
         self._local = threading.local()  # `is_worker` is set in the worker's thread
         self._log = ConnectionLog(f"the view of {self.description}")
@@ -104,7 +105,8 @@ class ViewUpdater:
 
         A view that was stale at the fork is not awaited, or an outage would delay every child.
         """
-        if self._readers_pid == (pid := os.getpid()) or self._is_closed():
+        pid = os.getpid()
+        if self._readers_pid == pid or self._is_closed():
             return
         if hasattr(self._local, "is_worker") and self._worker_pid != pid:
             return  # the callback has forked, and would do so again in each child
@@ -126,7 +128,8 @@ class ViewUpdater:
 
     def warn_if_forked(self) -> None:
         """Log once in a forked child that the view's task has stayed with the parent."""
-        if self._readers_pid != (pid := os.getpid()) and not self._is_closed():
+        pid = os.getpid()
+        if self._readers_pid != pid and not self._is_closed():
             self._readers_pid = pid
             log.warning(
                 "the view of %s is stale in a forked child; create the AsyncClient after the fork",
@@ -191,7 +194,10 @@ class ViewUpdater:
             self._restart.get().attempted.set()
         await self._notify()
         with suppress(CompactedError):  # the callbacks were too slow for the watch
-            while not (fields := await self._receive(math.inf)).get(numbers.WATCH_RESPONSE_CREATED):
+            while True:
+                fields = await self._receive(math.inf)
+                if fields.get(numbers.WATCH_RESPONSE_CREATED):
+                    break  # the watch has resumed on a new connection
                 # Without fragments, a response holds all events of each of its revisions.
                 received = map(decode_event, fields[numbers.WATCH_RESPONSE_EVENTS])
                 for revision, of_revision in groupby(received, lambda event: event.revision):
@@ -210,14 +216,23 @@ class ViewUpdater:
         self._stream.add(WatchCreateRequest(key=key, range_end=end).encode(), 0)
         await self._receive(start_timeout_s)
         while True:
-            with suppress(CompactedError):  # between two pages
-                self.state.replace(*await self._read())
+            # A compaction between two pages makes the read start again.
+            with suppress(CompactedError):
+                kvs, revision = await self._read()
+                self.state.replace(kvs, revision)
                 self._is_current = True
                 return
 
     async def _read(self) -> tuple[dict[bytes, KeyValue], int]:
         """Return all pairs of the range and their revision. Raises: Error."""
-        read = PagedRead(self._span, None, False, keys_only=False, limit=None, reverse=False)
+        read = PagedRead(
+            self._span,
+            revision=None,
+            serializable=False,
+            keys_only=False,
+            limit=None,
+            reverse=False,
+        )
         kvs: dict[bytes, KeyValue] = {}
         while read.needs_page:
             try:

@@ -66,7 +66,10 @@ class _View(Mapping[bytes, KeyValue]):
 
     def __repr__(self) -> str:
         revision = self._updater.state.revision
-        at = f" at revision {revision}{' stale' * self._updater.is_stale}" if revision else ""
+        at = ""
+        if revision:
+            stale = " stale" if self._updater.is_stale else ""
+            at = f" at revision {revision}{stale}"
         return f"<{type(self).__name__} of {self._updater.description}{at}>"
 
     @property

@@ -76,7 +76,8 @@ class WatchState:
         namespace: Namespace | None = None,
     ) -> None:
         key, end = span
-        if key == end != b"\0":
+        # As an end, b"\0" means that there is no limit.
+        if key == end and end != b"\0":
             raise ValueError("the range is empty, so there is nothing to watch; end is exclusive")
         self.start_revision = to_positive(start_revision, "start_revision")
         # Progress notifications move the position of an idle watch ahead of most compactions.
@@ -132,7 +133,7 @@ class WatchState:
             if fields.get(numbers.WATCH_RESPONSE_CREATED) and revision < known:
                 self._doubted = known
             self._reached = max(self._reached, revision)
-            # No call separates these, so an exception from a signal handler cannot either.
+            # Keep calls out of these three stores, so that no signal handler can run between them.
             self.is_created = True
             self.events = events
             self.position = position
@@ -143,7 +144,10 @@ class WatchState:
         The member may only lag. But if the cluster was restored from a backup, the watch would
         silently skip the changes up to its position. A linearizable read tells the two apart.
         """
-        return kv.count((self._span[0], b""), self._doubted) if self._doubted else None
+        if not self._doubted:
+            return None
+        key, _ = self._span
+        return kv.count((key, b""), revision=self._doubted)
 
     def on_rollback_check(self, error: RequestError | None) -> bool:
         """Handle the outcome of that read; return False if it has to be repeated."""

@@ -95,11 +95,14 @@ async def update(
         result = await _swap(runtime, swap, old, value, end_s)
         if result.succeeded:
             return result.kvs[0]
-        old = next(iter(result.kvs), None)
+        old = result.kvs[0] if result.kvs else None
         if backoff is None:  # a single conflict is no sign of contention
             backoff = Backoff()
-        elif (pause_s := random.uniform(0, backoff.next_s())) < (end_s - monotonic()) / 2:
-            # Only one of the rivals wins a round, and each loser's attempt costs a log entry.
+            continue
+        # Pause, because only one rival wins a round, and each loser's attempt costs a log entry.
+        pause_s = random.uniform(0, backoff.next_s())
+        left_s = end_s - monotonic()
+        if pause_s < left_s / 2:
             await runtime.signal().wait(monotonic() + pause_s)
             old = await runtime.run(kv.get(key), left_until(end_s))
 

@@ -133,16 +133,11 @@ def get_role(role: str) -> Call[Role]:
     """Read a role."""
 
     def decode(data: bytes) -> Role:
-        permissions = auth.AuthRoleGetResponse.read(data).perm
-        return Role(
-            role,
-            tuple(
-                Permission(
-                    _ACCESS[permission.permType], permission.key, permission.range_end or None
-                )
-                for permission in permissions
-            ),
-        )
+        permissions = [
+            Permission(_ACCESS[granted.permType], granted.key, granted.range_end or None)
+            for granted in auth.AuthRoleGetResponse.read(data).perm
+        ]
+        return Role(role, tuple(permissions))
 
     request = auth.AuthRoleGetRequest(role=_to_text(role, "role"))
     return Call(_SERVICE + "RoleGet", request.encode(), decode)
@@ -190,7 +185,8 @@ def _to_range(key: str | bytes, end: str | bytes | None, *, prefix: bool) -> tup
         return to_prefix_range(key) if prefix else (to_key(key), b"")
     if prefix:
         raise ValueError("end cannot be combined with prefix=True")
-    return to_range(key, None if to_key(end, "end") == NO_END else end)
+    is_unlimited = to_key(end, "end") == NO_END
+    return to_range(key, None if is_unlimited else end)
 
 
 def _to_text(value: str, name: str) -> str:

@@ -102,9 +102,9 @@ def hash_kv(revision: int | None) -> Call[HashResult]:
     def decode(data: bytes) -> HashResult:
         response = maintenance.HashKVResponse.read(data)
         compacted = response.compact_revision if response.compact_revision > 0 else None
-        return HashResult(
-            response.hash, response.hash_revision or wanted or response.header.revision, compacted
-        )
+        # Older servers do not report which revision they have hashed.
+        hashed_revision = response.hash_revision or wanted or response.header.revision
+        return HashResult(response.hash, hashed_revision, compacted)
 
     return Call(_SERVICE + "HashKV", maintenance.HashKVRequest(revision=wanted).encode(), decode)
 
@@ -113,7 +113,7 @@ async def disarm(runtime: Runtime, alarm: Alarm | None, timeout: float | None) -
     """Deactivate one alarm or all of them, and return those that were active."""
     if alarm is not None and not isinstance(alarm, Alarm):
         raise TypeError(f"alarm must be an item of alarms(), got {alarm!r}")
-    if alarm is not None and alarm.kind not in _ALARM_KINDS[1:]:
+    if alarm is not None and alarm.kind not in ("NOSPACE", "CORRUPT"):
         raise ValueError(f"an alarm's kind is 'NOSPACE' or 'CORRUPT', got {alarm.kind!r}")
     end_s = monotonic() + runtime.resolve_timeout_s(timeout)
     ended = []
@@ -135,10 +135,9 @@ async def move_leader(runtime: Runtime, member: int | Member, timeout: float | N
     end_s = monotonic() + runtime.resolve_timeout_s(timeout)
     reasons = []
     for endpoint in list(runtime.balancer.endpoints):
+        limit_s = min(RESPONSE_TIMEOUT_S, _left_s(end_s))
         try:
-            member_status = await run_at(
-                runtime, endpoint, status(), min(RESPONSE_TIMEOUT_S, _left_s(end_s))
-            )
+            member_status = await run_at(runtime, endpoint, status(), limit_s)
         except (UnavailableError, DeadlineExceededError):
             reasons.append(f"{endpoint} does not respond")
             continue
@@ -152,6 +151,7 @@ async def move_leader(runtime: Runtime, member: int | Member, timeout: float | N
 
 
 def _left_s(end_s: float) -> float:
+    """Return the time until `end_s`, but at least a millisecond, because a timeout cannot be 0."""
     return max(0.001, end_s - monotonic())
 
 

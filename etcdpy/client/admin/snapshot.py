@@ -108,7 +108,7 @@ async def _start(runtime: Runtime, stream: ReopenableStream, timeout_s: float) -
         await stream.open(_PATH, runtime.credentials.v2_metadata, end_s)
         stream.send(b"", is_last=True)
         message = await stream.receive(end_s)
-        if message is not None or not (
-            stream.status and retry.should_reauthenticate(stream.status.text)
-        ):
+        if message is not None:
             return message
+        if not stream.status or not retry.should_reauthenticate(stream.status.text):
+            return None

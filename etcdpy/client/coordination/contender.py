@@ -71,7 +71,8 @@ class Tenure:
     @property
     def is_lost(self) -> bool:
         """Whether the key was lost, or may have been, before it was released."""
-        is_lease_lost = self.lease.is_lost  # first, because a release also ends the lease
+        # Read the lease before `is_over`, because a concurrent release also ends the lease.
+        is_lease_lost = self.lease.is_lost
         return self.was_lost if self.is_over else is_lease_lost
 
     def end(self) -> None:
@@ -104,14 +105,15 @@ _blocks: ContextVar[tuple[_Block, ...]] = ContextVar("etcdpy election blocks", d
 class _Caller:
     """One context on one thread or task.
 
-    A thread alone is no identity: a web server's pool lends it to the next request while the last
+    A thread is not enough: a web server's pool lends it to the next request while the previous
     one still holds a lock. Each request has a context of its own.
     """
 
     runner: ref[object]
 
 
-#: One for the thread and one for the task, because a task may use both kinds of client.
+#: The context's last two callers: its thread and its task, since a task may use both kinds of
+#: client.
 _callers: ContextVar[tuple[_Caller, ...]] = ContextVar("etcdpy callers", default=())
 
 
@@ -146,7 +148,7 @@ class Contender:
         self.tenure: Tenure | None = None
         self._runtime = keeper.runtime
         self._turn = PerProcess(_Turn)
-        self._foreign_key = b""  # the last one that was logged
+        self._foreign_key = b""  # the last blocking key that `_warn_of_foreign` has logged
 
     def get_tenure(self) -> Tenure:
         """Return the tenure that has not been released yet. Raises: RuntimeError."""
@@ -273,13 +275,16 @@ class Contender:
         put = txn.Put(tenure.ticket.key, value, lease=tenure.lease.id)
         if not tenure.is_lost:
             with suppress(LeaseNotFoundError):
-                if (await self._runtime.run(txn.txn([tenure.guard], [put], []), timeout)).succeeded:
+                guarded_put = txn.txn(compare=[tenure.guard], success=[put])
+                outcome = await self._runtime.run(guarded_put, timeout)
+                if outcome.succeeded:
                     return
         self.keeper.on_key_deleted(tenure.lease)
         raise self._lost(tenure.lease, "while it was held")
 
     async def wait_lost(self, timeout: float | None) -> bool:
         """Wait for a loss, a release or the timeout, and return whether it was a loss."""
+        # A released tenure counts too. Without any, `get_tenure` raises.
         tenure = self.tenure or self.get_tenure()
         await self.keeper.wait_lost(tenure.lease, timeout)
         return tenure.is_lost
@@ -338,7 +343,9 @@ class Contender:
         try:
             keeper.keep_alive(lease, is_for_lock=True)
             ticket, revision = await attempt.enqueue(value)
-            if revision := revision or await attempt.wait_for_turn(ticket, end_s):
+            if not revision:
+                revision = await attempt.wait_for_turn(ticket, end_s)
+            if revision:
                 attempt.check_alive()
                 self._begin(facade, Tenure(lease, ticket), revision)
                 return True
@@ -387,5 +394,6 @@ def _would_wait_for_itself(caller: _Caller, owner: _Caller) -> bool:
 
 
 def _report_loss(tenure: Tenure, on_lost: Callable[[Any], object], facade: object) -> object:
-    tenure.was_lost = True  # `is_lost` must agree with the callback if the loss overtakes a release
+    # `is_lost` must agree with the callback, even if a release has begun meanwhile.
+    tenure.was_lost = True
     return on_lost(facade)

@@ -144,15 +144,17 @@ class HeldKeys:
         for event in response.events:
             if event.type == EVENT_DELETE and (held := keys.get(event.kv.key)):
                 self._on_deleted(held.lease)
-        for held in keys.values() if response.compact_revision else ():
-            if held.revision < response.compact_revision:
-                held.read_s = 0.0
+        if response.compact_revision:
+            for held in keys.values():
+                if held.revision < response.compact_revision:
+                    held.read_s = 0.0  # the watch may have missed a deletion, so read the key now
         return not (response.canceled or response.compact_revision)
 
     async def _read_due(self, keys: dict[bytes, _Held]) -> None:
         """Read the keys that are due, and stop at the first failure."""
         now_s = monotonic()
-        for held in [held for held in keys.values() if held.read_s <= now_s]:
+        due_keys = [held for held in keys.values() if held.read_s <= now_s]
+        for held in due_keys:
             if held.lease.is_lost:
                 continue
             try:

@@ -73,7 +73,8 @@ class Keeper:
         self._renewer = self.runtime.signal()
         self._has_revoker = False
         self._renewer_wakes_s = math.inf
-        self._pid = os.getpid()  # last, because other threads compare it without the mutex
+        # Set the process ID last, because other threads compare it without the mutex.
+        self._pid = os.getpid()
 
     def check_open(self) -> None:
         """Raise ClientClosedError if the client is closed."""
@@ -92,7 +93,8 @@ class Keeper:
         """Grant a lease, which is not renewed yet."""
         sent_s = lease_clock_s()
         granted = await self.runtime.run(lease_state.grant(ttl_s), timeout)
-        if lease_clock_s() - sent_s > granted.TTL / 2:  # it waited for an election, for example
+        # A slow grant, as during an election, has used up much of the TTL, so renew the lease now.
+        if lease_clock_s() - sent_s > granted.TTL / 2:
             return await self.attach(granted.ID, timeout, renews=True)
         return self._add(granted.ID, LeaseTimer(sent_s, granted.TTL))
 
@@ -106,7 +108,8 @@ class Keeper:
             ttl_s, left_s = (info.granted_ttl, info.ttl) if info else (0, 0)
         if ttl_s <= 0:
             raise _not_found(lease_id)
-        return self._add(lease_id, LeaseTimer(sent_s + left_s - ttl_s, ttl_s))
+        last_renewal_s = sent_s + left_s - ttl_s
+        return self._add(lease_id, LeaseTimer(last_renewal_s, ttl_s))
 
     def _add(self, lease_id: int, timer: LeaseTimer) -> LeaseState:
         lease = LeaseState(lease_id, timer, self.closed)
@@ -283,7 +286,8 @@ class Keeper:
         while True:
             self._renewer.clear()
             with self._locked():
-                due = self._find_due(now_s := monotonic())
+                now_s = monotonic()
+                due = self._find_due(now_s)
                 idle_until_s = math.inf if self._renewed else min(idle_until_s, now_s + _LINGER_S)
                 self._renewer_wakes_s = min(self._renewer_wakes_s, idle_until_s)
                 if self.closed.is_set or now_s >= idle_until_s:
@@ -306,7 +310,8 @@ class Keeper:
         with self._locked():
             for lease in [lease for lease in self._renewed if lease.is_lost]:
                 self._renewed.discard(lease)
-                self.lose(lease)  # after a system suspend, its waiters would wake up too late
+                # Wake the lease's waiters, whose own timers are late after a system suspend.
+                self.lose(lease)
             self._renewer_wakes_s = min(
                 (max(lease.renew_s, lease.retry_s) for lease in self._renewed),
                 default=math.inf,

@@ -103,7 +103,9 @@ class LeaseState:
 
 def lease_clock_s() -> float:
     """Return the time for TTLs. Unlike `time.monotonic`, it passes during a system suspend."""
-    return steady_ns() / 1e9 if hasattr(time, "clock_gettime_ns") else monotonic()  # as on Windows
+    if not hasattr(time, "clock_gettime_ns"):  # Windows lacks it
+        return monotonic()
+    return steady_ns() / 1e9
 
 
 def to_ttl(ttl: float) -> int:

@@ -46,7 +46,8 @@ class _Lease:
     def __repr__(self) -> str:
         if self._granted is None:
             return f"<{type(self).__name__} not granted yet>"
-        return f"<{type(self).__name__} {self.id:x} ttl={self.ttl}{' lost' * self.is_lost}>"
+        lost = " lost" if self.is_lost else ""
+        return f"<{type(self).__name__} {self.id:x} ttl={self.ttl}{lost}>"
 
     @property
     def id(self) -> int:

@@ -28,7 +28,8 @@ def find_leader(name: bytes) -> Call[KeyValue | None]:
     """Read the oldest key of an election."""
 
     def decode(data: bytes) -> KeyValue | None:
-        return next(map(_public, messages.RangeResponse.read(data).kvs), None)
+        kvs = messages.RangeResponse.read(data).kvs
+        return _public(kvs[0]) if kvs else None
 
     return Call(RANGE_PATH, contention.owner_request(name).encode(), decode)
 
@@ -61,7 +62,8 @@ class Observer:
         self._changes: WatchStream | None = None
         self._candidates: dict[bytes, KeyValue] = {}
         self._unread: deque[KeyValue | None] = deque()  # from at most one response
-        self._last: tuple[KeyValue | None] | None = None
+        self._has_noted_leader = False
+        self._last_leader: KeyValue | None = None
 
     def close(self) -> None:
         """Cancel the watch."""
@@ -109,8 +111,9 @@ class Observer:
 
     def _note_leader(self) -> None:
         leader = min(self._candidates.values(), key=lambda kv: kv.create_revision, default=None)
-        if self._last != (leader,):
-            self._last = (leader,)
+        if not self._has_noted_leader or leader != self._last_leader:
+            self._has_noted_leader = True
+            self._last_leader = leader
             self._unread.append(leader)
 
 

@@ -124,9 +124,9 @@ class Attempt:
         """Wait until the own key or one of those just ahead is deleted, and at most for one TTL."""
         until_s = min(end_s, self._lease.expires_s)
         keys = {ticket.key, *(kv.key for kv in turn.ahead)}
-        # A semaphore can have too many holders for a watch on each.
         spans = [(key, b"") for key in keys]
         if self._count > 1:
+            # A semaphore can have too many holders for a watch on each, so watch its whole range.
             spans = [contention.key_range(self._name)]
         with (
             closing(self._runtime.new_watch_stream()) as changes,

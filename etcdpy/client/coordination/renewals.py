@@ -53,7 +53,8 @@ class Renewals:
         while pending:
             until_s = monotonic() + silence_s if self._balancer.can_fail_over else end_s
             if (message := await stream.receive(until_s)) is None:
-                return self._recover(next(iter(pending.values())))
+                first_unanswered = next(iter(pending.values()))
+                return self._recover(first_unanswered)
             self._retry.on_response()
             response = LeaseKeepAliveResponse.read(message)
             for lease in pending.pop(response.ID, ()):
@@ -70,7 +71,7 @@ class Renewals:
             self._stream.fail_over()
         else:
             for lease in first_unanswered:
-                if not lease.retry_s:
+                if not lease.retry_s:  # only the first rejection in a row is logged
                     log.warning("failed to renew lease %x; retrying: %s", lease.id, status.text)
                 lease.retry_s = monotonic() + _REJECTED_PAUSE_S
         return self._retry.on_loss(monotonic())

@@ -143,9 +143,7 @@ class AsyncChannel:
         return stream
 
     def fail_over(self, stream: object) -> None:
-        """Switch away from the endpoint of a stream that ended because its member is
-        unavailable.
-        """
+        """Switch away from the endpoint of a stream that an unavailable member has ended."""
         endpoint = self._streams.pop(stream, "")
         self.balancer.fail_over(endpoint)
         if endpoint in self._clients and not self._is_closed:
@@ -250,7 +248,8 @@ class AsyncChannel:
     def _check(self, endpoint: str) -> asyncio.Task[Status | None]:
         """Return the health check of an endpoint, which all callers share."""
         check = self._checks.get(endpoint)
-        if check is None or check.done():  # cancelled before it began, or run eagerly
+        # A finished check is still listed if it was cancelled before it began, or has run eagerly.
+        if check is None or check.done():
             work = self._run_check(endpoint, self._clients[endpoint])
             check = self._checks[endpoint] = running_loop().create_task(work, name="health check")
         return check
@@ -273,7 +272,8 @@ class AsyncChannel:
         if is_alive(status):
             self.balancer.was_reached = True
             return None
-        if not self._clients.get(self.balancer.current, client).find_ready():
+        current_client = self._clients.get(self.balancer.current, client)
+        if not current_client.find_ready():
             self.cause = client.cause or f"{endpoint}: {status.text.removeprefix(endpoint).strip()}"
         return status
 

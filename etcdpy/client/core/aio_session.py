@@ -175,7 +175,8 @@ class AsyncSession:
     async def sleep_until(self, end_s: float | None) -> None:
         """Wait until `end_s`, or until the session is closed."""
         while self._closing.find(end_s) is None:
-            await self._closing.wait_for(asyncio.get_running_loop().create_future(), end_s)
+            never_done = asyncio.get_running_loop().create_future()
+            await self._closing.wait_for(never_done, end_s)
 
     async def _read_or_leave(
         self,
@@ -260,7 +261,8 @@ class AsyncSession:
                 return protocol
             if self._login is None or self._login.done():
                 self._login = asyncio.create_task(self._log_in(), name="etcdpy login")
-            await asyncio.wait([login := self._login])
+            login = self._login
+            await asyncio.wait([login])
             error = None if login.cancelled() else login.result()  # the host may cancel any task
             if error is not None and error != TIMED_OUT:
                 return error

@@ -116,7 +116,7 @@ class AsyncWatcher:
             if not self._opening.cancelled():  # the host program may cancel any task
                 break
         if self._opening.done():
-            self._opening.result()
+            self._opening.result()  # raises if the task has failed
 
     async def _open(self) -> None:
         """Open the next stream, which has already ended if the session has given up."""

@@ -74,7 +74,7 @@ class Balancer:
 
     def select(self, endpoint: str, now_s: float) -> None:
         """Switch to an endpoint that has just responded."""
-        self._rotate(endpoint, 0)
+        self._rotate(endpoint, offset=0)
         self.was_reached = True
         self._responded_s = now_s
 
@@ -90,14 +90,15 @@ class Balancer:
     def fail_over(self, endpoint: str) -> None:
         """Switch away from a failed endpoint, unless another call has already done so."""
         if endpoint == self.current:
-            self._rotate(endpoint, 1)
+            self._rotate(endpoint, offset=1)
 
     def replace(self, endpoints: Sequence[str]) -> None:
         """Use these endpoints from now on, and keep the current one if it is among them."""
         self.listed = tuple(dict.fromkeys(endpoints))
-        self._rotate(self.current, 0)
+        self._rotate(self.current, offset=0)
 
     def _rotate(self, endpoint: str, offset: int) -> None:
+        """Make the endpoint that is `offset` places after `endpoint` the current one."""
         listed = None
         while listed is not self.listed:  # another thread may replace the endpoints meanwhile
             listed = self.listed
@@ -128,12 +129,13 @@ class DialSchedule:
         """
         self._stagger_s = DIAL_STAGGER_S
         if left_s is not None:
-            self._stagger_s = min(DIAL_STAGGER_S, max(left_s / 2 / len(endpoints), PATIENCE_MIN_S))
+            share_s = left_s / 2 / len(endpoints)
+            self._stagger_s = min(DIAL_STAGGER_S, max(share_s, PATIENCE_MIN_S))
         self._repeat_s = None if repeat_s is None else max(repeat_s, DIAL_STAGGER_S)
         self._untried = list(endpoints)
         self._untried_due_s = now_s
         self._count = len(endpoints)
-        self._backoffs: dict[str, Backoff] = {}  # of the endpoints that have failed
+        self._backoffs: dict[str, Backoff] = {}  # only failed endpoints have one
         self._redials_s: dict[str, float] = {}
 
     @property

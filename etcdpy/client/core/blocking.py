@@ -52,8 +52,8 @@ class BlockingChannel:
         self.options = options
         self._conns: dict[SocketConnection, str] = {}  # each with its endpoint
         self._conn: SocketConnection | None = None  # the one for new calls
-        self._failure = TIMED_OUT  # of the last dial
-        self.cause = ""  # the same in plain words; empty once an endpoint has responded
+        self._failure = TIMED_OUT  # the status of the last failed dial
+        self.cause = ""  # that failure in plain words; empty once an endpoint has responded
 
     @property
     def is_failing_fast(self) -> bool:
@@ -84,10 +84,13 @@ class BlockingChannel:
         retry = CallRetry(self.balancer, path, message, credentials, is_idempotent=is_idempotent)
         while True:
             needs_login = credentials is not None and credentials.needs_login
-            # Without a delay, the caller's timeout is sent, so both sides find cached headers.
+            # If the call can start at once, the caller's timeout is sent unchanged, so that both
+            # sides find the headers in their caches.
             if needs_login or self.find_interruption(deadline_s) or not self._is_ready(now_s):
                 error = self.log_in(deadline_s) if needs_login else None
-                if error := error or self.connect(deadline_s):
+                if not error:
+                    error = self.connect(deadline_s)
+                if error:
                     return retry.give_up(error, self.cause)
                 timeout_s = _remaining_s(deadline_s)
             conn = self._conn
@@ -138,6 +141,7 @@ class BlockingChannel:
             conn = None
         elif not self.balancer.needs_check(monotonic()):
             return None
+        # Each attempt has its health check, or None if it is a new dial.
         attempts: dict[SocketConnection, ClientCall | None] = {}
         try:
             return self._race(attempts, conn, deadline_s, tries_once=tries_once)

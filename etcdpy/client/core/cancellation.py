@@ -21,10 +21,9 @@ class Cancellation:
 
     def __init__(self) -> None:
         self.is_set = False
-        self._reader, self._writer = (
-            os.fdopen(number, mode, buffering=0)
-            for number, mode in zip(os.pipe(), ("rb", "wb"), strict=True)
-        )
+        read_end, write_end = os.pipe()
+        self._reader = os.fdopen(read_end, "rb", buffering=0)
+        self._writer = os.fdopen(write_end, "wb", buffering=0)
         os.set_blocking(self.fileno(), False)
         os.set_blocking(self.wakeup_fd, False)
 

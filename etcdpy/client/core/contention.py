@@ -63,6 +63,7 @@ def enqueue_request(name: bytes, lease_id: int, value: bytes, count: int = 1) ->
 
 def read_enqueued(name: bytes, lease_id: int, response: TxnResponse) -> tuple[Ticket, bool]:
     """Return the contender's ticket, and whether it is already the owner."""
+    # The first operation has read the contender's key if it existed, and has created it otherwise.
     existing = response.responses[0].response_range
     revision = existing.kvs[0].create_revision if existing else response.header.revision
     key = key_of(name, lease_id)
@@ -72,6 +73,7 @@ def read_enqueued(name: bytes, lease_id: int, response: TxnResponse) -> tuple[Ti
 
 def read_oldest(response: TxnResponse) -> Sequence[KeyValue]:
     """Return the owners' keys from the response to `enqueue_request`."""
+    # In both branches, the second operation is the `owner_request`.
     oldest = response.responses[1].response_range
     return oldest.kvs if oldest else ()
 

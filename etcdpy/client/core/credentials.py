@@ -43,7 +43,8 @@ class Credentials:
             return response.status
         token = MessageFields(response.message).bytes(field_numbers.AUTHENTICATE_RESPONSE_TOKEN)
         self.metadata = ((b"token", token),) if token else ()
-        self.needs_login = False  # last, because other threads read both without a lock
+        # Clear the flag after setting the token, because other threads read both without a lock.
+        self.needs_login = False
         return None
 
     def expire_on(self, error: str, sent: tuple[Field, ...] | None = None) -> bool:

@@ -28,13 +28,15 @@ class Pager:
         if found_count == self.left_count:
             return False
         request = self.request
-        self.left_count = self.left_count and self.left_count - found_count
+        if self.left_count:
+            self.left_count -= found_count
         request.revision = request.revision or revision
         if request.sort_order == SORT_DESCEND:
             request.select(request.key, last_key)
         else:
             request.select(last_key + b"\0", request.range_end)
-        self._resize(max(1, min(_PAGE_KEYS_MAX, found_count * _PAGE_BYTES // size_bytes)))
+        fitting_count = found_count * _PAGE_BYTES // size_bytes
+        self._resize(max(1, min(_PAGE_KEYS_MAX, fitting_count)))
         return True
 
     def shrink(self) -> bool:
@@ -46,4 +48,4 @@ class Pager:
 
     def _resize(self, count: int) -> None:
         if self.request.range_end:
-            self.request.limit = min(count, self.left_count or count)
+            self.request.limit = min(count, self.left_count) if self.left_count else count

@@ -38,15 +38,17 @@ class _SelectPoller:
             # eventlet allows one waiter for each descriptor, but threads share the wake-up pipe.
             originals = {}
             for number in self._events:
-                originals[copy := os.dup(number)] = number
+                copy = os.dup(number)
+                originals[copy] = number
                 stack.callback(os.close, copy)
-            readers, writers = (
-                [copy for copy, number in originals.items() if self._events[number] & event]
-                for event in (POLLIN, POLLOUT)
-            )
+            readers = [copy for copy, number in originals.items() if self._events[number] & POLLIN]
+            writers = [copy for copy, number in originals.items() if self._events[number] & POLLOUT]
             timeout_s = None if timeout_ms is None else timeout_ms / 1000
             readable, writable, _ = select.select(readers, writers, [], timeout_s)
-        return [
-            (originals[copy], POLLIN * (copy in readable) | POLLOUT * (copy in writable))
-            for copy in {*readable, *writable}
-        ]
+        ready = []
+        for copy in {*readable, *writable}:
+            events = POLLIN if copy in readable else 0
+            if copy in writable:
+                events |= POLLOUT
+            ready.append((originals[copy], events))
+        return ready

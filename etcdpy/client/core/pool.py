@@ -200,7 +200,8 @@ class ChannelPool:
                     return channel.call(
                         path, message, timeout_s=timeout_s, is_idempotent=is_idempotent
                     )
-                except Exception:  # from a signal handler, at any point of a read or write
+                except Exception:
+                    # A signal handler has raised, perhaps in the middle of a read or a write.
                     channel.close()
                     raise
         finally:
@@ -218,7 +219,8 @@ class ChannelPool:
             retired = list(channels.all)
             while channels.waiters:
                 channels.waiters.popleft().put(CLOSED)
-        for channel in retired:  # all at once, so that each thread is woken only once
+        # Mark all channels before the wake-up, so that each thread is woken only once.
+        for channel in retired:
             channel.retired_with = channel.retired_with or CLOSED
         channels.wakeup.wake_all()
         for channel in retired:
@@ -230,7 +232,8 @@ class ChannelPool:
         if channels is None:
             channels = self._by_pid.setdefault(pid, _Channels())
             for parent in self._by_pid.keys() - {pid}:
-                inherited = self._by_pid.pop(parent, _Channels())  # keeps its channels alive
+                # `all` is a weak set, so this variable must keep the idle channels alive.
+                inherited = self._by_pid.pop(parent, _Channels())
                 for channel in inherited.all:
                     channel.leave_parent()
         return channels
@@ -274,5 +277,8 @@ class ChannelPool:
             with channels.lock:
                 if waiter in channels.waiters:
                     channels.waiters.remove(waiter)
-                elif not waiter.empty() and isinstance(late := waiter.get(), PooledChannel):
-                    channels.give_back(late)
+                elif not waiter.empty():
+                    # This arrived just after the wait had ended.
+                    unclaimed = waiter.get()
+                    if isinstance(unclaimed, PooledChannel):
+                        channels.give_back(unclaimed)

@@ -54,7 +54,7 @@ _READS: Final = frozenset(
 _NEED_LEADER: Final = ("/etcdserverpb.KV/", "/etcdserverpb.Lease/", "/etcdserverpb.Auth/")
 #: A member returns this error after starting, until its cluster has agreed on a version.
 _STARTING: Final = NOT_CAPABLE.decode()
-#: The status code of this error and of the previous one depends on the server's version.
+#: This error and `_STARTING` are matched by text, because their codes depend on the server version.
 LEARNER: Final = "etcdserver: rpc not supported for learner"
 #: A write that ends with one of these codes may have been executed; any other code rejects it.
 _UNCERTAIN: Final = (
@@ -104,7 +104,7 @@ class CallRetry:
         self._failed: list[str] = []
         self._backoff: Backoff | None = None
         self._attempts_count = self._logins_count = 0
-        self._token: tuple[Field, ...] = ()  # as sent with the last attempt
+        self._token: tuple[Field, ...] = ()  # the token that the last attempt has sent
         self._may_have_run = False  # whether any failed attempt may have been executed
         self._cause = ""  # the error of the last attempt that was repeated
 
@@ -153,7 +153,8 @@ class CallRetry:
             self._balancer.on_response(endpoint, now_s)
             return None
         is_new = endpoint not in self._failed
-        if status.text not in (UNHEALTHY, NOT_ENOUGH_STARTED):  # not executed, and not retried
+        # These two errors are not retried, although they mean that the call was not executed.
+        if status.text not in (UNHEALTHY, NOT_ENOUGH_STARTED):
             self._may_have_run |= not self._was_rejected(response, is_new=is_new)
         if status == OVER_LIMIT:
             return self._delay_after_limit_s(endpoint, now_s)
@@ -173,7 +174,8 @@ class CallRetry:
             self._prefers_leader = False
             return 0.0
         self._balancer.fail_over(endpoint)
-        self._attempts_count += not response.is_unprocessed
+        if not response.is_unprocessed:
+            self._attempts_count += 1
         if self._attempts_count >= ATTEMPTS_MAX or not self._is_safe(response, is_new=is_new):
             return None
         if is_new:
@@ -252,7 +254,8 @@ class StreamRetry:
         if self._credentials is None or self._logins_count >= LOGINS_MAX:
             return False
         is_expired = self._credentials.expire_on(error)
-        self._logins_count += is_expired
+        if is_expired:
+            self._logins_count += 1
         return is_expired
 
 

@@ -57,8 +57,8 @@ class SocketConnection:
         self._addresses: list[Address] = []  # the current one, then those not tried yet
         self._needs_go_verification = False  # OpenSSL has rejected a certificate that Go may accept
         self._socket: socket.socket | None = None
-        # after the TCP handshake; after the TLS handshake too
-        self._is_connected = self._is_open = False
+        self._is_connected = False  # the TCP handshake is done
+        self._is_open = False  # the TLS handshake, if there is one, is done too
         self._deadline_s = 0.0  # the deadline for the current step of the dial
         self._keepalive: Keepalive | None = None
         self._unsent = bytearray()
@@ -84,7 +84,8 @@ class SocketConnection:
     def fileno(self) -> int:
         """Return the descriptor to poll."""
         if self._lookup is not None:
-            return self._lookup[1].fileno()
+            _, pipe = self._lookup
+            return pipe.fileno()
         assert self._socket is not None
         return self._socket.fileno()
 
@@ -113,7 +114,8 @@ class SocketConnection:
         """Handle socket readiness and expired timers."""
         if self._lookup is not None:
             if is_ready or now_s >= self._deadline_s:
-                self._finish_lookup(self._lookup[0], now_s)
+                lookup, _ = self._lookup
+                self._finish_lookup(lookup, now_s)
             return
         if not self._is_open:
             self._advance_dial(now_s, is_ready=is_ready)
@@ -133,10 +135,11 @@ class SocketConnection:
         self._unsent += self.connection.take_output()
         try:
             while self._unsent:
-                del self._unsent[: self._socket.send(self._unsent[:_IO_CHUNK_BYTES])]
+                sent_bytes = self._socket.send(self._unsent[:_IO_CHUNK_BYTES])
+                del self._unsent[:sent_bytes]
         except OSError as error:
             if not self._would_block(error):
-                # the next read reports the error, after any data from the server
+                # The next read reports the error, after any data from the server.
                 self._unsent.clear()
         self.events = POLLIN | (POLLOUT if self._unsent else 0)
 
@@ -228,7 +231,8 @@ class SocketConnection:
             _check(self._socket.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR))
             self._is_connected = True
             detect_vanished_server(self._socket)
-            context = context_for(self._endpoint, self._tls() if callable(self._tls) else self._tls)
+            given_context = self._tls() if callable(self._tls) else self._tls
+            context = context_for(self._endpoint, given_context)
             if context is None:
                 return True
             self._socket.settimeout(

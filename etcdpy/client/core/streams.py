@@ -169,7 +169,8 @@ class Watcher:
             return self._open(monotonic() + self._connect_s)
         if deadline_s is not None and self._watches.was_created:
             end_s = max(deadline_s, monotonic() + _REOPEN_MIN_S)
-            if channel.connect(end_s, tries_once=True):
+            if channel.connect(end_s, tries_once=True) is not None:
+                # No endpoint has responded, so the caller's own deadline applies again.
                 end_s = deadline_s
         status = self._open(end_s).status
         if status is not None and status != TIMED_OUT and channel.is_failing_fast:
@@ -250,7 +251,8 @@ class LeaseKeeper:
             if not is_outage(status):
                 raise StreamError(status)
             channel.balancer.fail_over(stream.endpoint)
-            channel.sleep_until(earliest(end_s, monotonic() + self._retry.on_loss(monotonic())))
+            pause_s = self._retry.on_loss(monotonic())
+            channel.sleep_until(earliest(end_s, monotonic() + pause_s))
         if error := channel.find_interruption(deadline_s):
             raise StreamError(error, channel.cause)
         return None
