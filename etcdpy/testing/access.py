@@ -97,7 +97,9 @@ class Users:
             client.auth.add_role(name)
             client.auth.grant_role(name, name)
             if name != ROOT:
-                for prefix, permission in self._permissions.get(name, {"": "readwrite"}).items():
+                # By default, a user may read and write all keys, which the empty prefix selects.
+                access_by_prefix = self._permissions.get(name, {"": "readwrite"})
+                for prefix, permission in access_by_prefix.items():
                     client.auth.grant_permission(name, permission, prefix, prefix=True)
         client.auth.enable()
 

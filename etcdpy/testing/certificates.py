@@ -43,7 +43,8 @@ class Authority:
             return self._issued[common_name]
         key = new_key()
         certificate = self._issuer.issue(common_name, key, _VALIDITY, LOOPBACK)
-        stem = f"{certificate.serial_number:x}"[:12]  # a common name may be no valid file name
+        # Name the files after the serial number, because a common name may contain any character.
+        stem = f"{certificate.serial_number:x}"[:12]
         cert_file = self._directory / f"{stem}.pem"
         key_file = self._directory / f"{stem}-key.pem"
         key_file.touch(0o600)

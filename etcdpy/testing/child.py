@@ -59,7 +59,8 @@ class _Link:
         while True:
             if len(self._received) >= _HEADER.size:
                 number, size = _HEADER.unpack_from(self._received)
-                if len(self._received) >= (end := _HEADER.size + size):
+                end = _HEADER.size + size
+                if len(self._received) >= end:
                     data = bytes(self._received[_HEADER.size : end])
                     del self._received[:end]
                     return number, data
@@ -114,12 +115,13 @@ class ChildMembers:
             try:
                 self._link.send(self._request_count, request.getvalue())
                 # Earlier responses belong to calls that were interrupted.
-                while (response := self._link.receive())[0] != self._request_count:
-                    pass
+                number, response = self._link.receive()
+                while number != self._request_count:
+                    number, response = self._link.receive()
             except OSError:
                 raise ServerError("the members' process has exited; see its stderr") from None
         result: _T
-        result, error = pickle.loads(response[1])
+        result, error = pickle.loads(response)
         if error is not None:
             raise error
         return result
@@ -143,7 +145,7 @@ class ChildMembers:
     def _end(self) -> None:
         with self._link.socket as ours, suppress(OSError):
             ours.shutdown(socket.SHUT_RDWR)  # a forked process may hold a copy
-        with suppress(ChildProcessError):  # the host reaps all children
+        with suppress(ChildProcessError):  # the host program may have reaped the child already
             posix.waitpid(self._pid, 0)
 
 
@@ -193,6 +195,7 @@ class _ChildServer(Server):
 
 class _Pickler(pickle.Pickler):
     def persistent_id(self, value: object) -> object:
+        """Send a reference instead of an object that stands for one in the child."""
         if isinstance(value, _ChildServer):
             return value.index
         return "child" if isinstance(value, ChildMembers) else None
@@ -229,7 +232,9 @@ class _Unpickler(pickle.Unpickler):
 
     def persistent_load(self, key: Any) -> object:
         members = self._child.members
-        return self._child if key == "child" or members is None else members.servers[key]
+        if key == "child" or members is None:
+            return self._child
+        return members.servers[key]  # any other key is the index of a server
 
 
 def serve() -> None:

@@ -24,7 +24,8 @@ class Clients:
         A client would otherwise find out at its next renewal, which is scheduled in real time.
         """
         clients: list[Client | AsyncClient] = [*self.blocking, *self.asynchronous]
-        # Listed first, because `advance` cannot return a lease that is granted after it.
+        # List the leases first. One that is granted after `advance` would be missing from its
+        # result, and would be marked as lost.
         known = [
             (client, lease) for client in clients for lease in _keeper_of(client).known_leases()
         ]

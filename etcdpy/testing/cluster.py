@@ -19,7 +19,7 @@ _T = TypeVar("_T")
 _TIMING: Final = {"heartbeat_interval": 50, "election_timeout": 500}
 _LEADER_TIMEOUT_S: Final = 30.0
 _POLL_S: Final = 0.005
-#: The others must be a majority, or they cannot replace a member that has lost its data.
+#: A member that has lost its data can be replaced only if the other members are a majority.
 _REPAIRABLE_SIZE_MIN: Final = 3
 
 
@@ -42,7 +42,7 @@ class EtcdCluster(Deployment):
         process: bool | None = None,
         **settings: object,
     ) -> None:
-        if not settings.keys() & _TIMING.keys():
+        if not any(name in settings for name in _TIMING):
             settings |= _TIMING
         super().__init__(
             tls=tls,
@@ -105,7 +105,9 @@ class EtcdCluster(Deployment):
         self._call(control.restart, self._check(member), wait=False)
         quorum = self._find_quorum()
         if member in quorum:
-            for voter in quorum:  # also those that were restarted before there was a quorum
+            # Wait for the whole quorum, because members that were restarted earlier, without a
+            # quorum, only become ready now.
+            for voter in quorum:
                 voter.start(timeout=_LEADER_TIMEOUT_S)
 
     def pause(self, member: Server) -> None:
@@ -122,10 +124,10 @@ class EtcdCluster(Deployment):
         Each argument is a member or several, and the remaining members form one more group.
         Clients can still reach every member.
         """
-        sides = [
-            [*map(self._check, group if isinstance(group, Iterable) else [group])]
-            for group in groups
-        ]
+        sides: list[list[Server]] = []
+        for group in groups:
+            members = group if isinstance(group, Iterable) else [group]
+            sides.append([self._check(member) for member in members])
         named = [member for side in sides for member in side]
         if len(named) != len(set(named)):
             raise ValueError("a member can be in only one group of a partition")
@@ -163,7 +165,7 @@ class EtcdCluster(Deployment):
             self._find_leader()  # raises if there is no quorum
             member.join(0)  # raises if the member has failed
             side = next((group for group in self._groups if member in group), self.members)
-            if not self._is_active(member) or not {*side} & {*self._find_quorum()}:
+            if not self._is_active(member) or set(side).isdisjoint(self._find_quorum()):
                 raise ServerError(
                     f"member {member.name!r} cannot be repaired while it is stopped, paused or cut"
                     " off; call restart(), resume() or heal() first"
@@ -221,11 +223,11 @@ class EtcdCluster(Deployment):
                 " and connected; call restart(), resume() or heal() first"
             )
         views = [(status.leader_id, status.term) for status in statuses.values()]
+        latest_term = max(status.term for status in statuses.values())
         for member, status in statuses.items():
-            is_current = status.is_leader and status.term == max(term for _, term in views)
-            if (
-                is_current
-                and views.count((status.member_id, status.term)) >= self._count_majority()
-            ):
+            if not status.is_leader or status.term != latest_term:
+                continue
+            supporter_count = views.count((status.member_id, status.term))
+            if supporter_count >= self._count_majority():
                 return member
         return None

@@ -67,7 +67,7 @@ class Deployment:
     def start(self) -> None:
         """Start the members, and return when they are ready. Raises: ConfigError, ServerError."""
         if self._members is not None or self._is_stopped:
-            self._get_members()
+            self._get_members()  # raises if the deployment has been stopped
             return
         in_child = self._process
         if in_child is None:
@@ -77,9 +77,8 @@ class Deployment:
         with ExitStack() as cleanup:
             cleanup.callback(members.stop)
             if self._users.has_authentication:
-                with Client(
-                    members.servers[0].client_url, **members.tls_options_for(ROOT)
-                ) as client:
+                url = members.servers[0].client_url
+                with Client(url, **members.tls_options_for(ROOT)) as client:
                     self._users.create(client)
             cleanup.pop_all()
         self._members = members
@@ -101,7 +100,7 @@ class Deployment:
     @property
     def client(self) -> Client:
         """A client for all members, which is logged in as root if there are users."""
-        self._get_servers()
+        self._get_servers()  # raises unless the deployment is running
         if self._client is None:
             self._client = self.connect()
         return self._client
