@@ -7,7 +7,7 @@ changes how a value looks but hides none of it. The console's keys/field-tree.js
 import re
 from typing import Final
 
-from etcdpy.pb.wire import MalformedError, read_varint, varint
+from etcdpy.pb.wire import LENGTH_DELIMITED, VARINT, MalformedError, read_varint, varint
 
 #: Deeper messages are left as bytes. Kubernetes' built-in types have about 12 levels.
 DEPTH_MAX: Final = 32
@@ -17,6 +17,8 @@ FIELDS_MAX: Final = 50_000
 _CONTROL: Final = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f]")
 #: The sizes of the fixed-width wire types.
 _WIDTHS: Final = {1: 8, 5: 4}
+_WIRE_TYPES: Final = (VARINT, LENGTH_DELIMITED, *_WIDTHS)
+_FIELD_NUMBER_MAX: Final = (1 << 29) - 1
 
 
 class TooLargeError(Exception):
@@ -29,7 +31,8 @@ def field_tree(data: bytes, skipped: int) -> dict[object, object]:
     Raises: MalformedError, TooLargeError.
     """
     decoder = _Decoder()
-    return decoder.tree([field for field in decoder.split(data) if field[0] != skipped], 1)
+    fields = [(number, value) for number, value in decoder.split(data) if number != skipped]
+    return decoder.tree(fields, depth=1)
 
 
 class _Decoder:
@@ -37,7 +40,10 @@ class _Decoder:
         self._fields_left = FIELDS_MAX
 
     def split(self, data: bytes) -> list[tuple[int, int | bytes]]:
-        """Return numbers and values. Kubernetes writes them in order, unlike most other bytes."""
+        """Return each field's number and value. Raises: MalformedError, TooLargeError.
+
+        The numbers must be in order, as Kubernetes writes them. Few other bytes pass that test.
+        """
         fields: list[tuple[int, int | bytes]] = []
         at = 0
         last = 1
@@ -48,20 +54,26 @@ class _Decoder:
             tag, at = _shortest_varint(data, at)
             number = tag >> 3
             wire_type = tag & 7
-            if not last <= number < 1 << 29 or wire_type not in (0, 2, *_WIDTHS):
+            if not last <= number <= _FIELD_NUMBER_MAX or wire_type not in _WIRE_TYPES:
                 raise MalformedError("unexpected field")
             last = number
-            size, at = (
-                (_WIDTHS[wire_type], at) if wire_type in _WIDTHS else _shortest_varint(data, at)
-            )
-            if wire_type == 0:
-                fields.append((number, size - (size >> 63 << 64)))
+            if wire_type == VARINT:
+                unsigned, at = _shortest_varint(data, at)
+                is_negative = unsigned >= (1 << 63)
+                fields.append((number, (unsigned - (1 << 64)) if is_negative else unsigned))
                 continue
+            if wire_type == LENGTH_DELIMITED:
+                size, at = _shortest_varint(data, at)
+            else:
+                size = _WIDTHS[wire_type]
             if at + size > len(data):
                 raise MalformedError("truncated field")
             part = data[at : at + size]
             at = at + size
-            fields.append((number, part if wire_type == 2 else int.from_bytes(part, "little")))
+            if wire_type == LENGTH_DELIMITED:
+                fields.append((number, part))
+            else:
+                fields.append((number, int.from_bytes(part, "little")))
         return fields
 
     def tree(self, fields: list[tuple[int, int | bytes]], depth: int) -> dict[object, object]:

@@ -38,13 +38,15 @@ def read_fields(data: bytes, repeated: int = 0) -> FieldValues:
             if at < end and data[at] < 0x80:  # two bytes hold the size of most values
                 number = number - 0x80 + (data[at] << 7)
                 at = at + 1
-            elif at + 1 < end and data[at + 1] < 0x80:  # and three hold most revisions
+            elif at + 1 < end and data[at + 1] < 0x80:  # three bytes hold most revisions
+                # Subtracting 0x4080 removes the continuation bits of the first two bytes.
                 number = number - 0x4080 + (data[at] << 7) + (data[at + 1] << 14)
                 at = at + 2
             else:
                 number, at = read_varint(data, at - 1)
         if not tag & LENGTH_DELIMITED:
-            values[tag >> 3] = number - (1 << 64) if number >> 63 else number
+            # Bit 63 is the sign of an int64.
+            values[tag >> 3] = (number - (1 << 64)) if number >> 63 else number
             continue
         if tag >> 3 == repeated:
             items.append(data[at : at + number])
@@ -64,7 +66,8 @@ def read_revision(header: bytes) -> int:
     """Return the revision in a ResponseHeader. Raises: MalformedError."""
     # The IDs before it take up to 20 bytes, and decoding them would double the cost of a put.
     ids = _HEADER_IDS.match(header)
-    revision: int = read_fields(header[ids.end() if ids else 0 :]).get(RESPONSE_HEADER_REVISION, 0)
+    ids_end = ids.end() if ids else 0
+    revision: int = read_fields(header[ids_end:]).get(RESPONSE_HEADER_REVISION, 0)
     return revision
 
 

@@ -7,7 +7,16 @@ anything unexpected gives an empty key.
 from enum import Enum
 from typing import Final
 
-from etcdpy.pb.wire import MalformedError, read_varint
+from etcdpy.pb.field_numbers import (
+    COMPARE_KEY,
+    COMPARE_RANGE_END,
+    REQUEST_OP_REQUEST_PUT,
+    REQUEST_OP_REQUEST_RANGE,
+    REQUEST_OP_REQUEST_TXN,
+    TXN_REQUEST_COMPARE,
+    TXN_REQUEST_FAILURE,
+)
+from etcdpy.pb.wire import LENGTH_DELIMITED, VARINT, MalformedError, read_varint
 
 #: Clients send fields in ascending order, so the key is among the first few.
 _FIELDS_MAX: Final = 8
@@ -17,6 +26,10 @@ _DEPTH_MAX: Final = 4
 KEY_BYTES_MAX: Final = 128
 
 _NO_KEY: Final = (b"", False)
+# The field numbers that `FirstKey` describes. No field has the number 0.
+_NO_FIELD: Final = 0
+_KEY_FIELD: Final = 1
+_RANGE_END_FIELD: Final = 2
 
 
 class FirstKey(Enum):
@@ -38,9 +51,11 @@ def find_first_key(place: FirstKey, message: bytes) -> tuple[bytes, bool]:
         at = 0
         end = len(message)
         if place is FirstKey.LEADER or place is FirstKey.WATCH:
+            # Descend into the nested message in field 1.
             _, at, end = _find_field(message, at, end, 1, 1)
         has_range = place is FirstKey.RANGE or place is FirstKey.WATCH
-        key, is_range = _read_key(message, at, end, 1, 2 if has_range else 0)
+        end_field = _RANGE_END_FIELD if has_range else _NO_FIELD
+        key, is_range = _read_key(message, at, end, _KEY_FIELD, end_field)
     except MalformedError:
         return _NO_KEY
     if key and (place is FirstKey.NAME or place is FirstKey.LEADER):
@@ -53,12 +68,15 @@ def _find_in_txn(message: bytes) -> tuple[bytes, bool]:
     at = 0
     end = len(message)
     for _ in range(_DEPTH_MAX):
-        number, at, end = _find_field(message, at, end, 1, 3)  # compare, success or failure
-        if number == 1:
-            return _read_key(message, at, end, 3, 64)
-        number, at, end = _find_field(message, at, end, 1, 4)  # range, put, delete or txn
-        if number != 4:
-            return _read_key(message, at, end, 1, 0 if number == 2 else 2)
+        number, at, end = _find_field(message, at, end, TXN_REQUEST_COMPARE, TXN_REQUEST_FAILURE)
+        if number == TXN_REQUEST_COMPARE:
+            return _read_key(message, at, end, COMPARE_KEY, COMPARE_RANGE_END)
+        number, at, end = _find_field(
+            message, at, end, REQUEST_OP_REQUEST_RANGE, REQUEST_OP_REQUEST_TXN
+        )
+        if number != REQUEST_OP_REQUEST_TXN:
+            end_field = _NO_FIELD if number == REQUEST_OP_REQUEST_PUT else _RANGE_END_FIELD
+            return _read_key(message, at, end, _KEY_FIELD, end_field)
     return _NO_KEY
 
 
@@ -87,10 +105,11 @@ def _find_field(message: bytes, at: int, end: int, low: int, high: int) -> tuple
         else:
             tag, at = read_varint(message, at)
             value, at = read_varint(message, at)
-        if tag & 7 == 2 and at + value <= end:
+        wire_type = tag & 7
+        if wire_type == LENGTH_DELIMITED and at + value <= end:
             if low <= tag >> 3 <= high:
                 return tag >> 3, at, at + value
             at += value
-        elif tag & 7:
+        elif wire_type != VARINT:
             break
     return 0, end, end

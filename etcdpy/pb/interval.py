@@ -12,7 +12,9 @@ NO_END = b"\0"
 def prefix_end(prefix: bytes) -> bytes:
     """Return the `range_end` that selects all keys with this prefix."""
     stem = prefix.rstrip(b"\xff")
-    return stem[:-1] + bytes((stem[-1] + 1,)) if stem else NO_END
+    if not stem:
+        return NO_END
+    return stem[:-1] + bytes((stem[-1] + 1,))
 
 
 class KeyInterval:

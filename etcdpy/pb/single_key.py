@@ -30,7 +30,8 @@ _OPERANDS: Final = tags.COMPARE_VERSION + tags.COMPARE_CREATE_REVISION + tags.CO
 _PUT: Final = tags.REQUEST_OP_REQUEST_PUT[0]
 _DELETE: Final = tags.REQUEST_OP_REQUEST_DELETE_RANGE[0]
 _KEY: Final = tags.RANGE_REQUEST_KEY[0]
-#: By the size of a key: a failure branch that reads it, without the key itself.
+#: For each key size, the encoded failure branch that reads the key, up to the key's own bytes.
+#: Each level of nesting adds two bytes to the size: a tag and a length.
 _GETS: Final = [
     tags.TXN_REQUEST_FAILURE
     + bytes((size + 4, *tags.REQUEST_OP_REQUEST_RANGE, size + 2, _KEY, size))
@@ -72,6 +73,7 @@ class SingleKeyTxn(V3Request):
 def maybe_read_txn(data: bytes) -> SingleKeyTxn | None:  # noqa: PLR0911
     """Decode a TxnRequest if it is a `SingleKeyTxn`, as Kubernetes sends for each object."""
     try:
+        # Bytes 0 and 1 are the comparison's tag and size. Its result and target are optional.
         at = 2
         result = EQUAL
         target = TARGET_VERSION
@@ -89,7 +91,8 @@ def maybe_read_txn(data: bytes) -> SingleKeyTxn | None:  # noqa: PLR0911
         if target > TARGET_MOD or data[end] != _OPERANDS[target]:
             return None
         number, at = read_varint(data, end + 1)
-        # The comparison's size, and therefore the key's, must have taken one byte.
+        # The comparison must end here, and its size, and therefore the key's, must have taken one
+        # byte. The success branch must follow. Bit 63 marks a negative operand.
         if at != data[1] + 2 or at >= 0x82 or data[at] != _SUCCESS or number >> 63:
             return None
         size, at = read_varint(data, at + 1)
@@ -101,6 +104,7 @@ def maybe_read_txn(data: bytes) -> SingleKeyTxn | None:  # noqa: PLR0911
     has_get = end != len(data)
     if at + size != end or (has_get and data[end:] != _GETS[key_size] + key):
         return None
+    # A deletion must hold nothing but the key, with its tag and size.
     if operation != _PUT and (operation != _DELETE or size != key_size + 2):
         return None
     put = scan_put(data, at, end)  # the deletion of a key looks like a put without a value
@@ -117,7 +121,7 @@ def maybe_read_txn(data: bytes) -> SingleKeyTxn | None:  # noqa: PLR0911
 def find_lookup(data: bytes) -> tuple[bytes, bool]:
     """Return the key of a RangeRequest for one short key, else b"", and `serializable`."""
     if len(data) > 2 and data[0] == _KEY and data[1] < 0x80:
-        end = 2 + data[1]
+        end = 2 + data[1]  # the key follows its tag and its one-byte size
         if end == len(data):
             return data[2:], False
         options = data[end:]

@@ -7,8 +7,8 @@ from typing import Final
 from etcdpy.pb.fields import read_fields
 from etcdpy.pb.wire import VARINT, number_field, tag_of
 
-#: The metadata that carries a v2 user's Basic credentials. `authorization` cannot, because v3 takes
-#: it for a token if the caller has a client certificate instead of one.
+#: The metadata that carries a v2 user's Basic credentials. They cannot go in `authorization`: for a
+#: caller with a client certificate and no token, v3 would read that value as a token.
 V2_AUTHORIZATION: Final = b"v2-authorization"
 #: A field of the first SnapshotResponse, far from the numbers that etcd may assign.
 _CONTENT_FIELD: Final = 1000
@@ -37,4 +37,5 @@ def v2_metadata(user: bytes, password: bytes) -> tuple[tuple[bytes, bytes], ...]
     """Return the metadata that identifies a v2 user, or none without a user and a password."""
     if not (user and password):
         return ()
-    return ((V2_AUTHORIZATION, b"Basic " + b2a_base64(user + b":" + password, newline=False)),)
+    credentials = b2a_base64(user + b":" + password, newline=False)
+    return ((V2_AUTHORIZATION, b"Basic " + credentials),)

@@ -1,4 +1,4 @@
-"""Recognizes objects that Kubernetes has marked for deletion, which it deletes if they return."""
+"""Recognizes objects that Kubernetes has marked for deletion. It deletes them again if restored."""
 
 import json
 
@@ -9,7 +9,8 @@ def is_terminating(value: bytes) -> bool:
     """Return whether a value is an object, in protobuf or JSON, with a deletion timestamp."""
     try:
         if value.startswith(b"k8s\0"):
-            metadata = KubernetesObject.read(Envelope.read(value[4:]).raw).metadata
+            envelope = Envelope.read(value.removeprefix(b"k8s\0"))
+            metadata = KubernetesObject.read(envelope.raw).metadata
             return bool(ObjectMeta.read(metadata).deletionTimestamp.seconds)
         if value.startswith(b"{") and b'"deletionTimestamp"' in value:
             return bool(json.loads(value)["metadata"]["deletionTimestamp"])

@@ -165,7 +165,8 @@ def read_txn(data: bytes, depth: int = 0) -> TxnRequest:
             compare = _read_compare(reader.bytes("Compare"))
             request.compare.append(compare)
             is_canonical = is_canonical and compare.is_canonical
-        elif (is_success := field == TXN_REQUEST_SUCCESS) or field == TXN_REQUEST_FAILURE:
+        elif TXN_REQUEST_SUCCESS <= field <= TXN_REQUEST_FAILURE:
+            is_success = field == TXN_REQUEST_SUCCESS
             inner = Reader(reader.bytes("Success" if is_success else "Failure"), "RequestOp")
             operation = _read_operation(inner, depth)
             is_canonical = (
@@ -173,7 +174,8 @@ def read_txn(data: bytes, depth: int = 0) -> TxnRequest:
                 and inner.is_canonical
                 and (operation is None or operation.is_canonical)
             )
-            (request.success if is_success else request.failure).append(operation)
+            branch = request.success if is_success else request.failure
+            branch.append(operation)
         else:
             reader.skip()
     request.is_canonical = is_canonical and reader.is_canonical
@@ -231,7 +233,7 @@ def _scan_operation(data: bytes, at: int, end: int) -> V3Request | None:
 
 
 def _scan_compare(data: bytes, at: int, end: int) -> Compare | None:
-    """Like `_scan_operation`, for a Compare. The tag of `range_end` is too long for it."""
+    """Like `_scan_operation`, for a Compare. It reads only one-byte tags, so no `range_end`."""
     request = Compare()
     last_tag = 0
     while at < end:
@@ -252,7 +254,7 @@ def _scan_compare(data: bytes, at: int, end: int) -> Compare | None:
         elif tag == _RESULT and number < 0x80:
             request.result = number
         elif tag != _OPERANDS[request.target] or number >> 63:
-            return None
+            return None  # this is not the target's operand, or it is negative
         elif request.target == TARGET_VALUE:
             request.operand = data[at : at + number]
             at += number
@@ -308,6 +310,7 @@ def _read_compare(data: bytes) -> Compare:
         else:
             reader.skip()
     request.select(key, range_end)
+    # Keep the operand only if it belongs to the target. The fields are in the order of the targets.
     if operand_field == COMPARE_VERSION + request.target:
         request.number = number
         request.operand = operand

@@ -107,22 +107,23 @@ def _match_v2_request(data: bytes) -> V2Request | None:
         return None
     size, at = read_varint(data, head.end())
     path = data[at : at + size]
-    if data[at + size : at + size + 1] != b"\x22":
+    if data[at + size : at + size + 1] != b"\x22":  # the tag of the value
         return None
     size, at = read_varint(data, at + size + 1)
     middle = _MIDDLE.match(data, min(at + size, len(data)))
     if middle is None:
         return None
-    prev_end = middle.end() + middle[2][0]
+    is_dir, prev_size_byte = middle.groups()
+    prev_end = middle.end() + prev_size_byte[0]
     tail = _TAIL.fullmatch(data, prev_end)
     if tail is None:
         return None
     prev_index, prev_exist, expiration, is_recursive, time, is_refresh = tail.groups()
     return V2Request(
-        head[1] or head[2] or head[3],
+        head[1] or head[2] or head[3],  # `_HEAD` has a group for each length of the method
         path,
         data[at : at + size],
-        middle[1] == b"\1",
+        is_dir == b"\1",
         data[middle.end() : prev_end],
         _signed(prev_index) % 2**64,
         None if prev_exist is None else prev_exist == b"\1",
@@ -134,7 +135,10 @@ def _match_v2_request(data: bytes) -> V2Request | None:
 
 
 def _signed(varint: bytes) -> int:
-    return 0 if varint == b"\0" else (read_varint(varint, 0)[0] + 2**63) % 2**64 - 2**63
+    if varint == b"\0":
+        return 0
+    unsigned, _ = read_varint(varint, 0)
+    return (unsigned - 2**64) if unsigned >= 2**63 else unsigned
 
 
 def decode_conf_change(data: bytes) -> ConfChange:

@@ -16,7 +16,7 @@ _GROUP_END: Final = 4
 _FIXED32: Final = 5
 
 _BYTES: Final = [bytes((byte,)) for byte in range(256)]
-#: The bytes of a varint other than its last, by their seven bits.
+#: For each seven-bit value, the byte with the continuation bit set.
 _CONTINUED: Final = _BYTES[0x80:]
 _TWO_63: Final = 1 << 63
 _TWO_64: Final = 1 << 64
@@ -75,6 +75,7 @@ class Reader:
             raise MalformedError(f"proto: {self._name}: wiretype end group for non-group")
         if not 0 < field <= _FIELD_MAX:
             raise MalformedError(f"proto: {self._name}: illegal tag {field} (wire type {tag})")
+        # The field is out of order, or occurs again although it is not a repeated field.
         if field <= self.field and (field < self.field or field > self._repeated_max):
             self.is_canonical = False
         self.field = field
@@ -168,8 +169,9 @@ def read_varint(data: bytes, at: int) -> tuple[int, int]:
         value += (byte - 1) * 0x4000
         for count in range(3, 10):
             byte = data[at + count]
-            value += (byte - 1) << 7 * count
+            value += (byte - 1) << (7 * count)
             if byte < 0x80:
+                # Only the tenth byte can take the value beyond 64 bits.
                 return (value if count < 9 else value % _TWO_64), at + count + 1
     except IndexError:
         raise _truncated() from None
@@ -183,9 +185,12 @@ def varint(value: int) -> bytes:
     if value < 0x4000:
         return _CONTINUED[value & 0x7F] + _BYTES[value >> 7]
     if value < 0x20_0000:
-        return _CONTINUED[value & 0x7F] + _CONTINUED[value >> 7 & 0x7F] + _BYTES[value >> 14]
+        return _CONTINUED[value & 0x7F] + _CONTINUED[(value >> 7) & 0x7F] + _BYTES[value >> 14]
+    # Spread the lowest 28 bits over four bytes, seven in each, and then set the continuation bits.
     low = value & 0xFFF_FFFF
-    spread = low & 0x7F | low << 1 & 0x7F00 | low << 2 & 0x7F_0000 | low << 3 & 0x7F00_0000
+    spread = (
+        (low & 0x7F) | ((low << 1) & 0x7F00) | ((low << 2) & 0x7F_0000) | ((low << 3) & 0x7F00_0000)
+    )
     if value == low:
         return (spread | 0x80_8080).to_bytes(4, "little")
     return (spread | 0x8080_8080).to_bytes(4, "little") + varint(value >> 28)
@@ -208,7 +213,7 @@ def number_field(tag: bytes, number: int) -> bytes:
 
 def tag_of(number: int, wire_type: int) -> bytes:
     """Return the encoded tag of a field whose number is only known at run time."""
-    return varint(number << 3 | wire_type)
+    return varint((number << 3) | wire_type)
 
 
 def to_int32(number: int) -> int:
@@ -237,4 +242,4 @@ def _read_trusted_varint(data: bytearray, at: int) -> tuple[int, int]:
         value |= (byte & 0x7F) << shift
         shift += 7
         at += 1
-    return value | byte << shift, at + 1
+    return value | (byte << shift), at + 1

@@ -70,6 +70,7 @@ class Message:
         parts = []
         for number, name, kind in self.fields:
             value = self.__dict__.get(name)
+            # A nested message is encoded even if it is empty. Other default values are omitted.
             if isinstance(value, Message) or value:
                 items = value if isinstance(kind, tuple) else [value]
                 assert isinstance(items, Sequence)
@@ -86,7 +87,7 @@ class FlatMessage(Message):
     def __init_subclass__(cls) -> None:
         super().__init_subclass__()
         cls._by_tag = {
-            number << 3 | (VARINT if kind is INT else LENGTH_DELIMITED): (name, kind is INT)
+            (number << 3) | (VARINT if kind is INT else LENGTH_DELIMITED): (name, kind is INT)
             for number, name, kind in cls.fields
         }
 
@@ -126,7 +127,9 @@ def _read(reader: Reader, name: str, kind: str | type[Message]) -> object:
     data = reader.bytes(name)
     if kind is BYTES:
         return data
-    return data.decode("utf-8", "surrogateescape") if isinstance(kind, str) else kind.read(data)
+    if isinstance(kind, str):  # TEXT is the only scalar kind that is left
+        return data.decode("utf-8", "surrogateescape")
+    return kind.read(data)
 
 
 def _encode(number: int, value: object) -> bytes:
