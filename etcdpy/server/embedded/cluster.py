@@ -87,7 +87,8 @@ class Cluster(LifeCycle):
 
     def _launch(self, host_loop: asyncio.AbstractEventLoop | None) -> None:
         stopped = [slot for slot in self._slots if not slot.is_running]
-        if self._slots[0].values:
+        was_bound = bool(self._slots[0].values)
+        if was_bound:
             for slot in stopped:
                 slot.bind()
         else:
@@ -117,8 +118,9 @@ class Cluster(LifeCycle):
         peer_urls = {name: slot.values["listen_peer_urls"][0] for name, slot in slots.items()}
         if self._lasting and not known:
             _write_peer_urls(root, peer_urls)
+        initial_cluster = ",".join(f"{name}={url}" for name, url in peer_urls.items())
         for slot in self._slots:
-            slot.values["initial_cluster"] = ",".join(f"{n}={url}" for n, url in peer_urls.items())
+            slot.values["initial_cluster"] = initial_cluster
 
     def _release(self) -> None:
         for slot in self._slots:
@@ -136,7 +138,8 @@ def _read_peer_urls(root: Path, names: list[str]) -> dict[str, str]:
     if not any(has_store(str(root / name)) for name in names):
         return {}
     try:
-        known = {name: parse_urls([url])[0] for name, url in json.loads(path.read_bytes()).items()}
+        stored_urls = json.loads(path.read_bytes())
+        known = {name: parse_urls([url])[0] for name, url in stored_urls.items()}
     except (OSError, ValueError, TypeError, AttributeError) as error:
         raise ConfigError(f"cannot read the cluster's peer URLs from {path}: {error}") from None
     if sorted(known) != sorted(names):

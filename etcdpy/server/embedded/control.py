@@ -57,12 +57,18 @@ def status(server: Server) -> Status:
     if (member := instance.member) is None:
         return Status(is_running=True)
     raft = member.replica.driver.status
-    is_paused = not instance.resumed.is_set()
-    is_leader = raft.role is Role.LEADER
-    position = (member.member_id, raft.leader_id, raft.term, raft.applied)
-    is_ready = instance.stage is Stage.READY
-    is_voter = member.member_id in raft.conf.voters
-    return Status(True, is_paused, is_leader, *position, is_ready, is_voter, raft.is_learner)
+    return Status(
+        is_running=True,
+        is_paused=not instance.resumed.is_set(),
+        is_leader=raft.role is Role.LEADER,
+        member_id=member.member_id,
+        leader_id=raft.leader_id,
+        term=raft.term,
+        applied=raft.applied,
+        is_ready=instance.stage is Stage.READY,
+        is_voter=member.member_id in raft.conf.voters,
+        is_learner=raft.is_learner,
+    )
 
 
 def call_soon(server: Server, callback: Callable[[Member], None]) -> bool:
@@ -221,8 +227,10 @@ async def _jump(
     for server in servers:
         slot_of(server).conditions.ahead_ns += round(time_s * NS_PER_S)
     expirer.sync()
-    expirer.spares_renewed = spares_renewed  # later SYNCs follow that one in the log
-    return await _expire(time_s, slot_of(leader).conditions.make_clock().now_ns(), member)
+    # The flag can be restored at once, because any later SYNC follows this one in the log.
+    expirer.spares_renewed = spares_renewed
+    now_ns = slot_of(leader).conditions.make_clock().now_ns()
+    return await _expire(time_s, now_ns, member)
 
 
 async def _expire(time_s: float, now_ns: int, member: Member) -> tuple[int, frozenset[int]]:
@@ -254,7 +262,8 @@ def _submit(server: Server, work: Callable[[Member], Coroutine[Any, Any, _T]]) -
     """Run `work` on the member's loop. The future is cancelled unless its data is loaded."""
     result: Future[_T] = Future()
     instance = slot_of(server).instance
-    member, loop = (instance.member, instance.loop) if instance else (None, None)
+    member = instance.member if instance else None
+    loop = instance.loop if instance else None
     if member is None or loop is None:
         result.cancel()
         return result

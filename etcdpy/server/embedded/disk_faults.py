@@ -38,7 +38,8 @@ def damage(server: Server) -> None:
     control.kill(server)
     files = Path(server.data_dir, LOG_NAME).glob("*")
     segments = [path for path in files if names.SEGMENT.fullmatch(path.name)]
-    # The newest segment holds the vote, so no snapshot makes up for it. A wiped member has none.
+    # Damage the newest segment: it holds the vote, which no snapshot can restore.
+    # A member that was just wiped has no segments.
     if segments:
         with max(segments).open("r+b") as file:
             file.seek(FILE_HEADER.size)

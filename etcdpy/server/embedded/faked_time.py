@@ -15,7 +15,8 @@ def load_libraries_if_faked() -> None:
     try:
         for name, fake in fakes.items():
             bases = getattr(fake, "__mro__", ())
-            setattr(datetime, name, next((c for c in bases if c.__module__ == "datetime"), fake))
+            real_class = next((base for base in bases if base.__module__ == "datetime"), fake)
+            setattr(datetime, name, real_class)
         import msgpack  # noqa: F401, PLC0415 - only now are the classes real
         from pydantic import create_model  # noqa: PLC0415
 

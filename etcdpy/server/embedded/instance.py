@@ -69,7 +69,8 @@ class Conditions:
     """The simulated conditions of a member, which outlast a restart. `control` changes them."""
 
     def __init__(self) -> None:
-        self.unreachable_urls: list[str] = []  # replaced in place, since the member holds it
+        # The running member holds this list, so change it only in place.
+        self.unreachable_urls: list[str] = []
         self.ahead_ns = 0
         self.promote_after_s: float | None = None  # set once disk faults are injected
 
@@ -111,7 +112,9 @@ class _ThreadSyncedFiles(MeasuredFiles):
 def _client_connections_max() -> int:
     """Return how many clients fit into the host's file descriptor limit, which is not raised."""
     limit = descriptors_max()
-    return CONNECTIONS_MAX if limit < 0 else max(limit - RESERVED_DESCRIPTORS, limit // 4)
+    if limit < 0:  # the system sets no limit
+        return CONNECTIONS_MAX
+    return max(limit - RESERVED_DESCRIPTORS, limit // 4)
 
 
 class Instance(Host):
@@ -134,8 +137,9 @@ class Instance(Host):
         )
         self._resources = resources
         self._locks: list[int] = []  # the data directory's own list, while it is open
-        self._executor: DaemonThreads  # of the current member
-        self._context = Context()  # not the caller's, whose variables are none of the member's
+        self._executor: DaemonThreads  # `execute` creates a new one after each repair
+        # The context starts empty, so that the member does not see the caller's variables.
+        self._context = Context()
         self._context.run(UNREACHABLE_URLS.set, plan.conditions.unreachable_urls)
         self._context.run(MAY_DIAL_WEBSOCKET.set, may_dial_websocket)
         self._is_abrupt = False
@@ -156,7 +160,8 @@ class Instance(Host):
         self._is_abrupt |= is_abrupt
         self._wants_handover = wants_handover
         self.is_stopping = True
-        if self._owner.acquire(blocking=False):  # the thread has not started, and may never
+        # If the lock is free, the instance's thread has not started, so this one cleans up.
+        if self._owner.acquire(blocking=False):
             self._resources.close()
             self._reach(Stage.ENDED)
         if (loop := self.loop) is not None:
@@ -277,7 +282,8 @@ class Instance(Host):
     ) -> "asyncio.Task[_T]":
         self._interrupted = loop.create_future()
         self.loop = MemberLoop(loop, self._executor, self._context, self._fail)
-        if self.is_stopping:  # checked after setting `loop`, so that no request is missed
+        # A `stop` that came before `loop` was set could not interrupt this step.
+        if self.is_stopping:
             self._interrupt()
         return self.loop.create_task(step, name=self.thread.name)
 
@@ -348,9 +354,9 @@ class Instance(Host):
             self._electing = spawn(hurry_election(member), "first election")
         # The listeners stay open for the member that may replace this one.
         if plan.config.repairs_itself or plan.is_in_cluster:
-            borrowed = (
+            borrowed = [
                 [listener._replace(is_borrowed=True) for listener in kind] for kind in listeners
-            )
+            ]
             listeners = Listeners(*borrowed)
         try:
             is_serving = await startup.start_serving(member, listeners)
@@ -361,5 +367,6 @@ class Instance(Host):
         if is_serving:
             await finish_joining(member, plan.joining, plan.config)
             self._reach(Stage.READY)
-            if member.replica.transport.peers:  # an import on the loop could cause an election
+            # Import in a thread now, because a later import on the loop could cause an election.
+            if member.replica.transport.peers:
                 await to_thread(preload.load)

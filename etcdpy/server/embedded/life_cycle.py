@@ -57,9 +57,8 @@ class LifeCycle:
         try:
             instances = self._begin(None)
             is_started = partial(_has_started, instances, wait=wait)
-            _check_started(
-                instances, timeout, is_in_time=wait_until(instances, is_started, timeout)
-            )
+            is_in_time = wait_until(instances, is_started, timeout)
+            _check_started(instances, timeout, is_in_time=is_in_time)
         except BaseException:
             self._stop(is_abrupt=True)
             raise
@@ -152,7 +151,8 @@ class LifeCycle:
 
     def _stop(self, *, is_abrupt: bool = False) -> Error | None:
         """Stop all members and release their resources. Return the first failure, if any."""
-        if self._owner_pid not in (0, os.getpid()):  # the files belong to a forked child's parent
+        # A forked child must leave the members and their files to its parent.
+        if self._owner_pid and self._owner_pid != os.getpid():
             return None
         instances = self._instances()
         try:
@@ -215,7 +215,7 @@ def end_all(
     """Stop the instances at once, and wait until their threads have exited."""
     for instance in instances:
         instance.stop(is_abrupt=is_abrupt, wants_handover=wants_handover and not is_abrupt)
-    # An interrupted `join` can mark a running thread as finished, so it does not do the waiting.
+    # Wait for the stages first, because an interrupted `join` can mark a running thread as ended.
     wait_until(instances, partial(_all_ended, instances), None)
     for instance in instances:
         if instance.thread.is_alive():
@@ -270,7 +270,8 @@ def _observing(instances: Sequence[Instance], observer: Callable[[], None]) -> I
 def _has_started(instances: Sequence[Instance], *, wait: bool) -> bool:
     """Return whether all instances have got far enough, or one of them never will."""
     stages = [instance.stage for instance in instances]
-    return Stage.ENDED in stages or min(stages) >= (Stage.READY if wait else Stage.LOCKED)
+    needed_stage = Stage.READY if wait else Stage.LOCKED
+    return Stage.ENDED in stages or min(stages) >= needed_stage
 
 
 def _check_started(
@@ -320,7 +321,7 @@ def _check_timeout(timeout: float | None) -> float | None:
         return None
     if isinstance(timeout, bool) or not isinstance(timeout, (int, float)):
         raise TypeError(f"timeout must be a number of seconds or None, not {timeout!r}")
-    if not timeout >= 0:
+    if not timeout >= 0:  # also rejects NaN
         raise ValueError(f"timeout must be 0 or more seconds, not {timeout!r}")
     return None if timeout == math.inf else timeout
 

@@ -28,7 +28,8 @@ log = logging.getLogger("etcdpy.embed")
 _T = TypeVar("_T")
 _Callback = Callable[..., object]
 
-#: Cancelled timers are forgotten when there are this many timers, or twice as many as last time.
+#: Cancelled timers are purged once the number of timers has doubled since the last purge, and is at
+#: least this.
 _TIMERS_MIN: Final = 64
 #: How often and how many times to check that the loop has closed the remaining sockets.
 _CLOSE_POLL_S: Final = 0.001

@@ -25,7 +25,7 @@ class Joining(NamedTuple):
     """What the owner knows about the cluster that a member starts in."""
 
     is_together: bool = False  # all members are starting at once
-    is_first: bool = False  # and this one should campaign
+    is_first: bool = False  # this member should campaign, because all are starting at once
     has_free_peer_port: bool = False  # the peer URL differs from that of the last run
 
 
@@ -34,6 +34,7 @@ async def hurry_election(member: Member) -> None:
     driver = member.replica.driver
     polls = 0
     while not driver.status.leader_id:
+        # A peer's feature level is 0 until it is connected.
         if all(member.cluster.members.levels()):
             if polls % _CAMPAIGN_POLLS == 0:
                 driver.campaign()
@@ -47,7 +48,8 @@ async def finish_joining(member: Member, joining: Joining, config: Config) -> No
     cluster = member.cluster.members
     while level.current < LATEST:
         levels = cluster.levels()
-        if min(levels) <= level.current and (all(levels) or not joining.is_together):
+        is_awaiting_peers = joining.is_together and not all(levels)
+        if min(levels) <= level.current and not is_awaiting_peers:
             break  # a member is missing or announces no higher level, so the level cannot rise yet
         await sleep(POLL_S)
     urls = config.initial_advertise_peer_urls

@@ -62,7 +62,8 @@ def parse_settings(keywords: Mapping[str, object]) -> Values:
             if text or isinstance(value, str):
                 line.put(name.replace("_", "-"), text)
         except ValueError as error:
-            kind = ", ".join(filter(None, (setting.value_type.name, setting.unit, setting.allowed)))
+            details = (setting.value_type.name, setting.unit, setting.allowed)
+            kind = ", ".join(detail for detail in details if detail)
             raise ConfigError(f"invalid value {value!r} for {name} ({kind}): {error}") from None
     try:
         return settings_by_name(line.values)
@@ -88,8 +89,10 @@ def _get_setting(name: str) -> Setting:
     hint = removed_flag_hint(name.replace("_", "-"))
     if name in _ADDRESS_NAMES:
         hint = 'choose the address with listen_client_urls="http://HOST:PORT"'
-    if not hint and (close := get_close_matches(name, _SETTINGS.keys() - _UNSUPPORTED.keys(), 1)):
-        hint = f"did you mean {close[0]!r}?"
+    if not hint:
+        supported = _SETTINGS.keys() - _UNSUPPORTED.keys()
+        if similar_names := get_close_matches(name, supported, n=1):
+            hint = f"did you mean {similar_names[0]!r}?"
     hint = hint or "use the flag names of `etcdpy --help`, with underscores"
     raise ConfigError(f"unknown setting {name!r}; {hint}")
 
@@ -99,13 +102,14 @@ def _to_text(setting: Setting, value: object) -> str:
     if isinstance(value, str):
         return value
     kind = setting.value_type
-    if isinstance(value, bool) != (kind is BOOLEAN):
+    takes_bool = kind is BOOLEAN
+    if isinstance(value, bool) != takes_bool:
         raise ValueError("wrong type")
     if isinstance(value, timedelta):
         return _duration_to_text(setting, value.total_seconds())
     if isinstance(value, (int, float)) and kind in DURATION_TYPES:
         return f"{value:.9f}s"
-    takes_number = kind is BOOLEAN or kind.name == "number" or setting.flag == _RETENTION
+    takes_number = takes_bool or kind.name == "number" or setting.flag == _RETENTION
     if isinstance(value, (int, float)) and takes_number:
         return str(value).lower().removesuffix(".0")
     if isinstance(value, Mapping) and kind in (MEMBERS, GATE_LIST):
@@ -125,15 +129,16 @@ def _to_path(name: str, value: object) -> str:
         raise ValueError("a path cannot contain a null character")
     if not text and name == "data_dir":  # probably an unset variable, and the data would be lost
         raise ValueError("data_dir is empty; pass None for a temporary directory")
-    return text and os.path.abspath(text)
+    return os.path.abspath(text) if text else ""
 
 
 def _to_backup_url(value: object) -> str:
-    """Leave a URL as it is, and a doubtful path too, which the member checks."""
+    """Make a path absolute. URLs and doubtful paths stay unchanged, for the member to check."""
     path = _to_path("backup_url", value)
     if isinstance(value, str):
         if value.lower().startswith("s3:") and os.path.isdir(path):
-            return path  # 0.3.0 has created it, and the member would reject the relative name
+            # Release 0.3.0 created such directories. The member would reject the relative name.
+            return path
         return value if "://" in value or find_doubt(value) else path
     # A `Path` drops the "./" that would confirm a name with a colon.
     return str(value) if str(value).startswith(("~", "$")) else path
@@ -141,7 +146,8 @@ def _to_backup_url(value: object) -> str:
 
 def _duration_to_text(setting: Setting, time_s: float) -> str:
     if setting.unit in ("ms", "s"):
-        return f"{time_s * (_MS_PER_S if setting.unit == 'ms' else 1):.3f}".removesuffix(".000")
+        units_per_s = _MS_PER_S if setting.unit == "ms" else 1
+        return f"{time_s * units_per_s:.3f}".removesuffix(".000")
     if setting.value_type in DURATION_TYPES or setting.flag == _RETENTION:
         return f"{time_s:.6f}s"
     raise ValueError("wrong type")

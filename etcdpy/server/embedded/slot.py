@@ -55,7 +55,7 @@ class Slot:
         self.conditions = Conditions()
         self.instance: Instance | None = None  # until it is released or replaced
         self.has_started = False
-        self.is_in_cluster = False  # its `Cluster` decides when to release it
+        self.is_in_cluster = False  # if true, only the `Cluster` releases this slot
         self._temporary = ""
         self._listeners = Listeners((), ())
         self._addresses: list[tuple[socket.AddressFamily, Any]] = []
@@ -78,9 +78,10 @@ class Slot:
         Raises: ConfigError.
         """
         self._sockets.close()
-        values = self.values or self.given | values
-        config = self.config if values == self.given and not self.has_started else None
-        if config is None:
+        values = self.values or (self.given | values)
+        if values == self.given and not self.has_started:
+            config = self.config  # the constructor has built it from the same settings
+        else:
             config = make_config(_complete(values))
         try:
             listeners = self._listeners = listen(config, self._sockets)
@@ -92,6 +93,7 @@ class Slot:
             (sock.family, sock.getsockname()) for sock in sockets if sock.family != socket.AF_UNIX
         ]
         clients = _bound(config.client_urls, listeners.clients)
+        # `client_urls` has the URLs of `listen_client_urls`, and then the HTTP-only ones.
         count = len(config.listen_client_urls)
         peers = zip(config.listen_peer_urls, listeners.peers, strict=True)
         self.values = values | {
@@ -106,10 +108,12 @@ class Slot:
     def launch(self, host_loop: asyncio.AbstractEventLoop | None, joining: Joining) -> None:
         """Start a run on the bound ports. Raises: ConfigError."""
         self.config = make_config(_complete(self.values))
-        is_free = "initial_advertise_peer_urls" not in self.given and any(
+        advertises_free_port = "initial_advertise_peer_urls" not in self.given and any(
             map(_has_free_port, self.given["listen_peer_urls"])
         )
-        joining = joining._replace(has_free_peer_port=is_free and not self.is_in_cluster)
+        joining = joining._replace(
+            has_free_peer_port=advertises_free_port and not self.is_in_cluster
+        )
         plan = Plan(
             self.config, self._listeners, joining, self.conditions, host_loop, self.is_in_cluster
         )
@@ -151,10 +155,11 @@ def _with_listen_urls(given: Values) -> Values:
 
 def _complete(values: Values) -> Values:
     """Return `values` with the defaults that follow from the listen URLs."""
-    values = {
+    defaults: Values = {
         advertised: tuple(sorted(map(_reachable, values[name])))
         for name, advertised in _ADVERTISED.items()
-    } | values
+    }
+    values = defaults | values
     if not any(map(values.get, DISCOVERY_SETTINGS)):
         name = values.get("name", DEFAULT_NAME)
         urls = values["initial_advertise_peer_urls"]
@@ -191,5 +196,7 @@ def _bound(urls: Sequence[str], listeners: Sequence[Listener]) -> tuple[str, ...
     """Return `urls` with their actual ports. URLs with the same address share a listener."""
     hosts = [(url.startswith("unix"), parse_listen_url(url).host) for url in urls]
     addresses = [(is_unix, host if is_unix else shared_address(host)) for is_unix, host in hosts]
-    by_address = dict(zip(dict.fromkeys(addresses), listeners, strict=True))
+    # There is one listener for each distinct address, in the order of first appearance.
+    distinct_addresses = dict.fromkeys(addresses)
+    by_address = dict(zip(distinct_addresses, listeners, strict=True))
     return tuple(_with_port(url, by_address[key]) for url, key in zip(urls, addresses, strict=True))
