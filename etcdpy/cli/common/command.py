@@ -112,12 +112,14 @@ def _parse(command: Command, words: list[str], load: LoadConfig) -> Invocation:
             detail = ""
         raise UsageError(f"{command.name} needs {needed}, {command.argument_name}{detail}")
     values = {flag.name: options.value(flag.name) for flag in command.flags}
-    return Invocation("".join(arguments[:1]), values, lambda: load(line), arguments[1:])
+    first_argument = arguments[0] if arguments else ""
+    return Invocation(first_argument, values, lambda: load(line), arguments[1:])
 
 
 def _read_member_flags(words: list[str]) -> tuple[list[str], CommandLine]:
     """Return the arguments and a member's flags, which may come before and after them."""
     arguments = []
     while (line := read_command_line(words)).extra:
+        # Parsing stops at the first argument, so `extra` begins with it. Take it out and retry.
         arguments.append(words.pop(-len(line.extra)))
     return arguments, line

@@ -45,7 +45,8 @@ class HttpError(Exception):
         self.os_error = os_error
         self.is_timeout = is_timeout
         self.is_network_error = is_network_error
-        self.headers: dict[str, str] = {}  # if only the body is missing
+        #: The response's headers, if they arrived and only the body did not.
+        self.headers: dict[str, str] = {}
 
 
 class VanishedError(HttpError):
@@ -127,7 +128,8 @@ class KeepAlive:
     def close(self) -> None:
         """Close the connection, if there is one."""
         if self._idle is not None:
-            self._idle[1].close()
+            _, sock, _ = self._idle
+            sock.close()
             self._idle = None
 
     @staticmethod
@@ -166,7 +168,8 @@ def send_request(
                 error.headers = headers
                 raise
             is_open = headers.get("connection", "").lower() != "close"
-            # A chunked body leaves its trailer unread. The response to a write is rarely that long.
+            # A chunked body leaves its trailer unread, so its connection is not kept. That costs
+            # little, because the response to a write is rarely chunked.
             if keep_alive and is_open and headers.get("content-length") == str(len(body)):
                 keep_alive.put(server, sock)
                 stack.pop_all()
@@ -178,7 +181,7 @@ def send_request(
 
 
 def _encode(server: Server, request: HttpRequest, *, closes: bool) -> bytes:
-    target = server.prefix + request.target or "/"
+    target = (server.prefix + request.target) or "/"
     head = f"{request.method} {target} HTTP/1.1\r\nHost: {server.authority}\r\n"
     if request.body is not None:
         head += f"Content-Type: {request.media_type}\r\nContent-Length: {len(request.body)}\r\n"
@@ -310,7 +313,8 @@ class _Connection:
             self._socket.settimeout(_timeout_s(self.deadline_s, self._silence_s))
             yield
         except TimeoutError as error:
-            if error.errno:  # from the kernel: none of the caller's limits has expired
+            # Only the kernel's timeout has an errno. None of the caller's limits has expired then.
+            if error.errno:
                 raise VanishedError from None
             raise HttpError("i/o timeout", error, is_timeout=True) from None
         except OSError as error:
@@ -337,6 +341,7 @@ def _read_body(connection: _Connection, status: int, headers: dict[str, str]) ->
     if headers.get("transfer-encoding", "").lower() == "chunked":
         while size := _number(connection.until(b"\r\n").partition(b";")[0], 16):
             yield from connection.exactly(size)
+            # Skip the CRLF that ends the chunk.
             b"".join(connection.exactly(2))
     elif "content-length" in headers:
         yield from connection.exactly(_number(headers["content-length"].encode(), 10))

@@ -21,7 +21,8 @@ def unwinding_on_signals() -> Iterator[None]:
     previous = {
         number: signal.signal(number, interrupt)
         for number in _SIGNALS
-        if signal.getsignal(number) != signal.SIG_IGN  # as under nohup
+        # An ignored signal stays ignored, such as SIGHUP under nohup.
+        if signal.getsignal(number) != signal.SIG_IGN
     }
     try:
         yield

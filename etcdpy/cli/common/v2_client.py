@@ -83,7 +83,8 @@ class V2Client:
         Raises: AllFailedError.
         """
         failures = []
-        for endpoint in self.endpoints[:1] if is_once else self.endpoints * self._rounds:
+        attempts = self.endpoints[:1] if is_once else self.endpoints * self._rounds
+        for endpoint in attempts:
             try:
                 response = self.request_at(endpoint, request, limits, file)
             except HttpError as error:
@@ -92,6 +93,7 @@ class V2Client:
                     break
                 continue
             if response.status < _SERVER_ERROR:
+                # Move this endpoint to the front, and keep the order of the others.
                 self.endpoints = sorted(self.endpoints, key=lambda other: other != endpoint)
                 return response
             failures.append(Failure(endpoint, response))
@@ -120,6 +122,7 @@ def parse_json(data: bytes) -> Any:
 
     Each byte that the server has replaced becomes a lone surrogate.
     """
+    # A match of two bytes is an escaped backslash, which stays as it is.
     marked = _ESCAPE.sub(lambda found: rb"\udc80" if len(found[0]) > 2 else found[0], data)
     try:
         return json.loads(marked)
