@@ -93,7 +93,7 @@ def _check_apart(config: Config, sources: list[Path]) -> None:
         for source in sources:
             old = source.resolve()
             if old.parts[-3:] == ("member", "snap", "db"):
-                old = old.parents[1]
+                old = old.parents[1]  # the `member` directory
             if value and old.is_dir() and (new.is_relative_to(old) or old.is_relative_to(new)):
                 raise ConfigError(
                     f"{flag} {value} overlaps the source {source}, which an import never changes:"

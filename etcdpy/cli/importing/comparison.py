@@ -51,9 +51,11 @@ def list_database_changes(database: Database) -> Iterator[Change]:
     """Yield the entries of the key bucket. Raises: the errors of reading the database."""
     lease_ids = {0, *(read_fields(value).get(1, 0) for _, value in database.items(b"lease"))}
     for place, value in database.items(b"key"):
-        if not value:  # left by `--bump-revision`
+        # `--bump-revision` leaves an entry without a value.
+        if not value:
             continue
         pair = KeyValue.FromString(value)
+        # A deletion has a marker after its revision and sub-revision.
         digest = _DELETED if len(place) > _PLACE.size else _digest(value)
         if digest and pair.lease not in lease_ids:
             # A live key loses a lease that does not exist, so either form is right.
@@ -67,7 +69,9 @@ def compare(expected: Iterable[Change], store: Store) -> int:
     """Check that `store` has the `expected` versions, and count them. Raises: DifferenceError."""
     stored = list_changes(store)
     stored_change = next(stored, None)
-    dropped: dict[int, int] = {}  # by the key's hash: the revision of a put that must be replaced
+    # The puts that a compaction has dropped, as revisions by the hash of the key. Each must be
+    # superseded by a later change up to the compacted revision.
+    dropped: dict[int, int] = {}
     version_count = live_count = 0
     for change in expected:
         if dropped and change.revision <= store.compacted:
@@ -76,13 +80,14 @@ def compare(expected: Iterable[Change], store: Store) -> int:
         newest_revision = 0 if newest is None else mod_revision(newest)
         if 0 < newest_revision < change.revision:
             raise _difference(change, "is not the key's current state")
+        # The first two fields are the position in the history, and the third is the key.
         if stored_change is not None and stored_change[:2] <= change[:2]:
-            if stored_change[:3] != change[:3] or not _is_among(
-                stored_change.digest, change.digest
-            ):
+            is_same_change = stored_change[:3] == change[:3]
+            if not is_same_change or not _is_among(stored_change.digest, change.digest):
                 raise _difference(stored_change, "differs from the source")
             version_count += 1
-            live_count += newest_revision == change.revision
+            if newest_revision == change.revision:
+                live_count += 1
             stored_change = next(stored, None)
         elif change.revision > store.compacted:
             raise _difference(change, "is missing")
@@ -98,6 +103,7 @@ def compare(expected: Iterable[Change], store: Store) -> int:
 
 
 def _is_among(digest: bytes, allowed: bytes) -> bool:
+    """`allowed` is one digest, or two in a row for a key whose lease does not exist."""
     return digest == allowed or (digest != _DELETED and digest in allowed)
 
 

@@ -67,7 +67,7 @@ class EtcdDirectory:
             with reading(self.log.directory):
                 self.tree = self._rebuild_v2_store()
                 members = {b"%x" % member.id for member in list_members(self.tree)}
-        # A member that was removed is not listed, and the remaining one has later writes.
+        # Count this member even if it was removed, because the remaining one then has later writes.
         self.member_count = len(members | {b"%x" % self.log.member_id})
 
     def _find_saved_index(self) -> int:
@@ -79,7 +79,8 @@ class EtcdDirectory:
 
     def _find_received_database(self) -> Path | None:
         """Return the leader's database, if etcd was stopped before it had installed it."""
-        for snapshot in self.log.snapshots[:1]:
+        if self.log.snapshots:
+            snapshot = self.log.snapshots[0]  # the newest
             path = self._snap_path / f"{snapshot.index:016x}.snap.db"
             if snapshot.index > self.database.consistent_index and path.is_file():
                 return path
@@ -156,9 +157,7 @@ class EtcdDirectory:
 
 
 def _read_log(path: Path, after: int, *, is_default: bool) -> EtcdLog:
-    if is_default and not any(
-        SEGMENT_NAME.fullmatch(segment.name) for segment in path.glob("*.wal")
-    ):
+    if is_default and not any(SEGMENT_NAME.fullmatch(file.name) for file in path.glob("*.wal")):
         raise SourceError(
             f"{path} has no write-ahead log: if etcd ran with --wal-dir, pass that directory as"
             " --source-wal-dir"

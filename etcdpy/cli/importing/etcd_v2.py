@@ -154,7 +154,8 @@ def _read_context(member_id: int, context: bytes) -> tuple[Member, bool]:
         fields = json.loads(context)
         is_promotion = bool(fields.get("isPromote"))
         urls = tuple(fields.get("peerURLs") or ())
-        "".join(urls).encode()  # rejects anything but valid strings
+        # This raises an error unless every URL is a valid string.
+        "".join(urls).encode()
         if fields["id"] != member_id or not member_id or not (urls or is_promotion):
             raise ValueError("it has another ID or no peer URLs")
     except (ValueError, LookupError, TypeError, AttributeError, RecursionError) as error:

@@ -166,7 +166,7 @@ def _find_superseded(scanner: _Scanner) -> set[int]:
 
 def _without(nodes: Iterator[_SavedNode], offsets: set[int]) -> Iterator[_SavedNode]:
     """Yield the nodes, except those at `offsets` and their descendants."""
-    skipped_depth = 0
+    skipped_depth = 0  # the depth of the node that is being skipped, or 0 if there is none
     for node in nodes:
         if skipped_depth and node.depth > skipped_depth:
             continue
@@ -214,8 +214,9 @@ def parse_time(text: str) -> int | None:
     match = _TIME.fullmatch(text)
     if match is None:
         raise ValueError(f"invalid time {go_value(text):.50}")
-    seconds = int(datetime.fromisoformat(match[1] + match[3]).timestamp())
-    time_ns = seconds * NS_PER_S + int((match[2] or "").ljust(9, "0"))
+    date_and_time, fraction, zone = match.groups("")
+    seconds = int(datetime.fromisoformat(date_and_time + zone).timestamp())
+    time_ns = seconds * NS_PER_S + int(fraction.ljust(9, "0"))
     if not -(2**63) <= time_ns < 2**63:
         raise ValueError(f"the time {text} is out of range")
     return time_ns

@@ -32,7 +32,8 @@ def replay_log(
         try:
             request = requests.decode_request(entry.data)
             if request.kind != requests.V2:
-                is_own = request.id >> 48 == log.member_id & 0xFFFF  # how etcd numbers requests
+                # The top 16 bits of a request's ID are the low 16 bits of its proposer's ID.
+                is_own = (request.id >> 48) == (log.member_id & 0xFFFF)
                 _apply(request, version, replayer, new_index, is_own=is_own)
             elif version >= V3_6:
                 _reject_v2_write(request.message)
@@ -63,7 +64,6 @@ def _apply(
 def _reject_v2_write(message: bytes) -> None:
     """Raise ValueError for a v2 request that an etcd without a v2 store cannot have applied."""
     request = decode_v2_request(message)
-    if request.method not in (b"SYNC", b"QGET") and not request.path.startswith(
-        below(CLUSTER_ROOT)
-    ):
+    is_write = request.method not in (b"SYNC", b"QGET")
+    if is_write and not request.path.startswith(below(CLUSTER_ROOT)):
         raise ValueError("a v2 write, although the database is from etcd 3.6 or later")

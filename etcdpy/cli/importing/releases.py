@@ -46,14 +46,16 @@ def adapt(store: Store, command: Command, version: Version, *, is_own: bool) -> 
         ]
         return Command(command.kind, request, None, command.user, command.auth_revision)
     if isinstance(request, LeaseRevoke) and version >= V3_6 and _is_root(store, command.user):
-        return Command(command.kind, request, None, command.user)  # any auth revision will do
+        # The auth revision is left out, because root may revoke a lease at any of them.
+        return Command(command.kind, request, None, command.user)
     return command
 
 
 def is_result_unknown(store: Store, command: Command, error: V3Error, version: Version) -> bool:
     """Return whether some patch releases of `version` accept a command that failed here."""
     request = command.request
-    if error.kind == errors.NO_SPACE:  # nested puts count only from 3.5.33, 3.6.14 and 3.7.1 on
+    # The space quota counts nested puts only from 3.5.33, 3.6.14 and 3.7.1 on.
+    if error.kind == errors.NO_SPACE:
         return isinstance(request, TxnRequest) and not any(
             isinstance(operation, PutRequest) for operation in (*request.success, *request.failure)
         )

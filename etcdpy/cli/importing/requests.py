@@ -42,7 +42,8 @@ _AUTH_ENABLE: Final = 1000
 _USER_ADD: Final = 1100
 CLUSTER_VERSION_SET: Final = 1300
 MEMBER_ATTRIBUTES_SET: Final = 1301
-#: `Dir` of a bare v2 request, which is always present. In an InternalRaftRequest it is a message.
+#: A bare v2 request always has a number in field 5, `Dir`. In an InternalRaftRequest, field 5 is a
+#: message, so the wire type tells the two apart.
 _V2_DIR: Final = 5
 #: The ID and the method of a bare v2 write. Matching them saves decoding the request twice.
 _V2_WRITE: Final = re.compile(rb"\x08[\x80-\xff]*[\0-\x7f]\x12(?:\x03PUT|\x04POST|\x06DELETE)\x1a")
@@ -72,6 +73,8 @@ _ROLE_ACTIONS: Final = (Action.ADD_ROLE, Action.DELETE_ROLE, Action.GRANT, Actio
 _WITHOUT_EFFECT: Final = frozenset(
     {3, 1012, 1013, 1102, 1106, 1107, 1202, CLUSTER_VERSION_SET, MEMBER_ATTRIBUTES_SET, 1302, 9900}
 )
+#: The field of AuthRoleGrantPermissionRequest that holds the permission.
+_PERMISSION: Final = 2
 _ALARM_ACTIVATE: Final = 1
 _ALARM_DEACTIVATE: Final = 2
 #: etcd raises a shorter TTL to this when it applies a grant, with the default election timeout.
@@ -105,7 +108,9 @@ def decode_request(data: bytes) -> RaftRequest:
         raise ValueError(f"expected one request, but found the fields {kinds}")
     id_ = _number_in(fields, _ID) or _number_in(header, 1)
     message = _bytes_in(fields, kinds[0])
-    return RaftRequest(kinds[0], message, id_ % 2**64, _bytes_in(header, 2), _number_in(header, 3))
+    user = _bytes_in(header, 2)
+    auth_revision = _number_in(header, 3)
+    return RaftRequest(kinds[0], message, id_ % 2**64, user, auth_revision)
 
 
 def may_enable_auth(entries: Iterable[bytes], *, has_root: bool) -> bool:
@@ -150,7 +155,8 @@ def _store_requests(kind: int, message: bytes) -> list[tuple[int, V3Request, byt
         is_valid = grant.id and grant.ttl_s <= TTL_MAX_S
         return [(commands.LEASE_GRANT, grant, None)] if is_valid else []
     if kind == _LEASE_REVOKE:
-        return [(commands.LEASE_REVOKE, LeaseRevoke(_number_in(read_fields(message), 1)), None)]
+        lease_id = _number_in(read_fields(message), 1)
+        return [(commands.LEASE_REVOKE, LeaseRevoke(lease_id), None)]
     if kind == _LEASE_CHECKPOINT:
         return [
             (commands.LEASE_CHECKPOINT, checkpoint, None)
@@ -160,7 +166,8 @@ def _store_requests(kind: int, message: bytes) -> list[tuple[int, V3Request, byt
         fields = read_fields(message)
         action = _number_in(fields, 1)
         member = _number_in(fields, 2) % 2**64
-        alarm = AlarmRequest(member, _number_in(fields, 3), is_on=action == _ALARM_ACTIVATE)
+        alarm_type = _number_in(fields, 3)
+        alarm = AlarmRequest(member, alarm_type, is_on=action == _ALARM_ACTIVATE)
         is_change = action in (_ALARM_ACTIVATE, _ALARM_DEACTIVATE)
         return [(commands.ALARM, alarm, None)] if is_change else []
     if kind in _WITHOUT_EFFECT:
@@ -173,7 +180,9 @@ def _read_checkpoints(message: bytes) -> list[LeaseCheckpoint]:
     checkpoints = []
     while reader.next():
         fields = read_fields(reader.bytes("Checkpoints"))
-        checkpoints.append(LeaseCheckpoint(_number_in(fields, 1), 0, 0, _number_in(fields, 2)))
+        lease_id = _number_in(fields, 1)
+        remaining_s = _number_in(fields, 2)
+        checkpoints.append(LeaseCheckpoint(lease_id, remaining_s=remaining_s))
     return checkpoints
 
 
@@ -184,16 +193,21 @@ def _user_request(action: Action, request: RaftRequest) -> UserRequest:
         UserRequest(action, role=name) if action in _ROLE_ACTIONS else UserRequest(action, name)
     )
     if action == Action.ADD_USER:
-        change.has_no_password = bool(_number_in(read_fields(_bytes_in(fields, 3)), 1))
+        options = read_fields(_bytes_in(fields, 3))
+        change.has_no_password = bool(_number_in(options, 1))
         if not change.has_no_password:
-            change.secret = _password_hash(_bytes_in(fields, 2), _bytes_in(fields, 4), request.id)
+            plain = _bytes_in(fields, 2)
+            hashed = _bytes_in(fields, 4)
+            change.secret = _password_hash(plain, hashed, request.id)
     elif action == Action.SET_PASSWORD:
-        change.secret = _password_hash(_bytes_in(fields, 2), _bytes_in(fields, 3), request.id)
+        plain = _bytes_in(fields, 2)
+        hashed = _bytes_in(fields, 3)
+        change.secret = _password_hash(plain, hashed, request.id)
     elif action in (Action.GRANT_ROLE, Action.REVOKE_ROLE):
         change.role = _bytes_in(fields, 2)
     elif action == Action.GRANT:
-        permission = read_fields(_bytes_in(fields, 2))
-        change.has_grant = 2 in fields
+        permission = read_fields(_bytes_in(fields, _PERMISSION))
+        change.has_grant = _PERMISSION in fields
         change.grant = _number_in(permission, 1)
         change.key = _bytes_in(permission, 2)
         change.range_end = _bytes_in(permission, 3)

@@ -30,11 +30,15 @@ def snap_path(directory: Path, position: LogPosition) -> Path:
 def read_snap(path: Path, position: LogPosition) -> bytes:
     """Return the v2 store in the snapshot at `position`. Raises: ValueError, OSError."""
     fields = read_fields(path.read_bytes())
-    if type(fields.get(2)) is not bytes or google_crc32c.value(fields[2]) != fields.get(1):
+    crc = fields.get(1)
+    snapshot = fields.get(2)
+    if type(snapshot) is not bytes or google_crc32c.value(snapshot) != crc:
         raise ValueError("the checksum does not match")
-    fields = read_fields(fields[2])
+    fields = read_fields(snapshot)
     metadata = read_fields(fields.get(2, b""))
-    if (metadata.get(2), metadata.get(3)) != position:
+    index = metadata.get(2)
+    term = metadata.get(3)
+    if (index, term) != position:
         raise ValueError("the index and term do not match the file name")
     store: bytes = fields.get(1, b"")
     return store

@@ -53,12 +53,15 @@ class Source:
                     raise SourceError(f"{path} changed during the import: stop etcd and repeat it")
 
     def _read_stamps(self) -> dict[Path, int]:
-        paths = [self.database.path, *(self.log.paths[-1:] if self.log else ())]
+        paths = [self.database.path]
+        if self.log:
+            paths += self.log.paths[-1:]
         return {path: path.stat().st_mtime_ns for path in paths}
 
     def _describe_database(self) -> str:
         database = self.database
-        leases, users = (sum(1 for _ in database.items(name)) for name in (b"lease", b"authUsers"))
+        leases = sum(1 for _ in database.items(b"lease"))
+        users = sum(1 for _ in database.items(b"authUsers"))
         release = "" if database.version is None else " of etcd {}.{}".format(*database.version)
         return (
             f"the database {database.path}{release}: {size_text(database.size_bytes)},"

@@ -96,7 +96,8 @@ class EtcdLog:
         self.warnings: list[str] = []
         self._terms: list[LogPosition] = []  # the first entry of each term, ascending
         self._places = bytearray()  # a `_PLACE` for each entry from the first of `_terms` on
-        first, offset, crc = start = self._find_start(after)
+        start = self._find_start(after)
+        first, offset, crc = start
         self.is_whole = start == _BEGINNING
         if offset:  # the segment's first record names the member
             header = SegmentReader(self.paths[first], None, is_last=False)
@@ -138,7 +139,9 @@ class EtcdLog:
         """Return the place of a late entry whose index is at most `index`, or the beginning."""
         for number, path in reversed(list(enumerate(self.paths))):
             # A segment's name has the index that was next when it was begun.
-            if index and int(path.stem[17:], 16) <= index:
+            _, _, index_in_name = path.stem.partition("-")
+            if index and int(index_in_name, 16) <= index:
+                # Field 3 of an entry is its index.
                 start = find_start(path, lambda record: read_fields(record.data).get(3, 0) <= index)
                 if start is not None:
                     return _Start(number, *start)
@@ -156,10 +159,14 @@ class EtcdLog:
 
     def _note(self, record: Record) -> None:
         fields = read_fields(record.data)
+        # The first two fields are the term and vote of a hard state, the index and term of a
+        # snapshot, or the member ID and cluster ID of the metadata.
         first = fields.get(1, 0) % 2**64
         second = fields.get(2, 0) % 2**64
         if record.type == RecordType.HARD_STATE:
-            if not first or 4 in fields:  # the checksum does not cover a record's type
+            # The checksum does not cover a record's type, so check its shape: a hard state has a
+            # term, and no field 4.
+            if not first or 4 in fields:
                 raise ValueError("the record is not a hard state")
             self.commit = int(fields.get(3, 0))
         elif record.type == RecordType.SNAPSHOT:
@@ -219,9 +226,8 @@ class EtcdLog:
     def _contradicts(self, snapshot: LogPosition) -> bool:
         """Return whether a snapshot is beyond the log's end, or differs from its entry."""
         at = bisect_right(self._terms, snapshot.index, key=lambda first: first.index)
-        return snapshot.index > self.last.index or (
-            at > 0 and self._terms[at - 1].term != snapshot.term
-        )
+        has_other_term = at > 0 and self._terms[at - 1].term != snapshot.term
+        return snapshot.index > self.last.index or has_other_term
 
 
 def list_segments(directory: Path) -> list[Path]:

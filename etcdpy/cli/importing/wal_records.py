@@ -115,7 +115,8 @@ class SegmentReader:
         if not self.end:
             raise self._damage("the segment has no valid header")
         file.seek(self.end)
-        if all(map(_is_zero, iter(lambda: file.read(_READ_BYTES), b""))):
+        blocks = iter(lambda: file.read(_READ_BYTES), b"")
+        if all(_is_zero(block) for block in blocks):
             return
         file.seek(self.end)
         rest = file.read()
@@ -165,8 +166,9 @@ def find_start(path: Path, is_early: Callable[[Record], bool]) -> tuple[int, int
 
     with path.open("rb") as file:
         numbers = range(1, len(offsets))
-        late = bisect_left(numbers, True, key=lambda number: find_early(number) is None)
-        return find_early(numbers[late - 1]) if late else None
+        # The early frames come first, so the position of the first other frame is their count.
+        early_count = bisect_left(numbers, True, key=lambda number: find_early(number) is None)
+        return find_early(numbers[early_count - 1]) if early_count else None
 
 
 def _list_frames(path: Path) -> "array[int]":
@@ -186,8 +188,12 @@ def _list_frames(path: Path) -> "array[int]":
 
 def _split_length(data: bytes) -> tuple[int, int]:
     """Return the sizes of a frame's record and padding, which are 0 at the end of the file."""
-    (length,) = _LENGTH.unpack(data) if len(data) == _LENGTH.size else (0,)
-    return length & _SIZE_MASK, length >> 56 & 7 if length >> 63 else 0
+    if len(data) != _LENGTH.size:
+        return 0, 0
+    (length,) = _LENGTH.unpack(data)
+    top_byte = length >> 56
+    padding = (top_byte & 7) if top_byte & 0x80 else 0
+    return length & _SIZE_MASK, padding
 
 
 def _is_zero(data: bytes) -> bool:
@@ -202,19 +208,22 @@ def _looks_torn(rest: bytes, offset: int) -> bool:
         return True
     if _is_zero(rest[end - 2 :]):  # a short write need not end at a sector boundary
         return True
-    first = -offset % _SECTOR_BYTES or _SECTOR_BYTES
-    return any(_is_zero(rest[at : at + _SECTOR_BYTES]) for at in range(first, end, _SECTOR_BYTES))
+    next_sector = _SECTOR_BYTES - offset % _SECTOR_BYTES
+    sector_starts = range(next_sector, end, _SECTOR_BYTES)
+    return any(_is_zero(rest[at : at + _SECTOR_BYTES]) for at in sector_starts)
 
 
 def _find_record_types(rest: bytes) -> bytes:
     """Return the types of the well-formed entries and hard states in `rest`, one byte each."""
     types = bytearray()
-    # Searching the 64 MB of zeros that etcd preallocates would take a second. No match ends in one.
+    # Searching the 64 MB of zeros that etcd preallocates would take a second. They can be stripped,
+    # because no match ends in a zero.
     for match in _FRAME_MIDDLE.finditer(rest, 0, len(rest.rstrip(b"\0"))):
         begin = match.start() - _LENGTH.size // 2
         if begin % _LENGTH.size == 0:
             record = begin + _LENGTH.size
-            if _find_record_end(rest, record) == record + _split_length(rest[begin:record])[0]:
+            size, _ = _split_length(rest[begin:record])
+            if _find_record_end(rest, record) == record + size:
                 types += match[1]
     return bytes(types)
 
@@ -229,4 +238,5 @@ def _find_record_end(data: bytes, begin: int) -> int | None:
             number, at = read_varint(data, at + 1)
     except MalformedError:
         return None
+    # The last number is the length of the record's data.
     return at + number

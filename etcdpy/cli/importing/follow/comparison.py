@@ -91,7 +91,8 @@ class Comparison:
         store = self._store
         follower.catch_up()
         follower.repeat_compactions()
-        follower.mirror.compact(store.compacted)  # the snapshot's compaction may not be swept yet
+        # The snapshot's compaction may not be swept yet, and this finishes the sweep.
+        follower.mirror.compact(store.compacted)
         revision = store.revision
         # Without live keys, etcd's hash depends on how far its compaction has come.
         is_empty = not len(store.live) and store.compacted > 0

@@ -68,8 +68,9 @@ def _download(source: Source, file: IO[bytes]) -> None:
 def _receive(source: Source, file: IO[bytes]) -> Status:
     """Write the database without its digest. Raises: OSError, SourceError."""
     channel = source.channel
+    # The member that responds to this linearizable read has applied all earlier writes.
     source.revision()
-    current = channel.balancer.current  # this member has applied all earlier writes
+    current = channel.balancer.current
     stream = channel.open(
         f"/etcdserverpb.{_METHOD}",
         metadata=source.snapshot_metadata,
@@ -102,6 +103,9 @@ def _receive(source: Source, file: IO[bytes]) -> Status:
 
 
 def _write_all(file: IO[bytes], data: bytes) -> None:
-    """The file is unbuffered, because closing it would otherwise fail again on a full disk."""
+    """Write all of `data`. The file is unbuffered, so one call may write only a part.
+
+    With a buffer, closing the file would fail a second time on a full disk.
+    """
     while data:
         data = data[file.write(data) :]

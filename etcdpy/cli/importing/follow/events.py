@@ -19,7 +19,8 @@ from etcdpy.pb.kv_pb2 import Event
 from etcdpy.pb.wire import MalformedError
 
 _METHOD: Final = "Watch/Watch"
-_WATCH_ID: Final = 1  # of a watcher's first watch
+#: The ID that a `Watcher` gives to its first watch.
+_WATCH_ID: Final = 1
 
 #: The events of one revision, in the order of their sub-revisions.
 Changes = list[Event]
@@ -87,6 +88,7 @@ class EventStream:
             raise overtaken(self._source, self._watcher.position_of(_WATCH_ID) + 1)
         if response.canceled:
             raise self._source.error_of(_METHOD, Status(Code.CANCELED, response.cancel_reason))
-        if response.created:  # a new stream, which sends an incomplete revision again
+        # A new stream sends an incomplete revision again from its beginning.
+        if response.created:
             self._assembler = RevisionAssembler()
         return self._assembler.feed(response)

@@ -127,7 +127,9 @@ def read_options(source: str, values: Mapping[str, Any], environ: Mapping[str, s
         is_self_signed=values["insecure-skip-tls-verify"],
     )
     user = value_of("user")
-    password = values["password"] or ("" if ":" in user else value_of("password"))
+    password = values["password"] or ""
+    if not password and ":" not in user:
+        password = value_of("password")
     login = _read_login("user", user, password)
     v2_login = _read_login("v2-user", values["v2-user"], "") if values["v2-user"] else login
     v2 = V2Options(values["v2-hidden-path"], values["without-v2"], values["without-v2-users"])

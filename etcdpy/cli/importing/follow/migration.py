@@ -122,8 +122,13 @@ class _Migration:
         store = self._store
         first = self._store.revision
         revision = self._source.revision()
-        behind = Progress("catching up", revision - first, "revisions")
-        self._follower.reach(revision, lambda: behind.advance(store.revision - first - behind.done))
+        progress = Progress("catching up", revision - first, "revisions")
+
+        def show_progress() -> None:
+            copied_count = store.revision - first
+            progress.advance(copied_count - progress.done)
+
+        self._follower.reach(revision, show_progress)
         self._follower.tidy()
         compared = Progress("comparing", len(store.live), "keys")
         self._comparison.compare_all(compared.advance)
@@ -184,7 +189,8 @@ class _Migration:
         self._member.write(store, tree, bumped=self._bumped, after=after)
         self._member.finish()
         hashed = self._switch.hashed_revision
-        if store.live or not tree.usage.keys:  # "0 keys" would suggest that v2's were missed
+        # If there are only v2 keys, "Compared 0 keys" would suggest that they were missed.
+        if store.live or not tree.usage.keys:
             say(
                 f"Compared {count(len(store.live), 'key')} with the source: all are equal"
                 + (f", and so is HashKV at revision {hashed}." if hashed else ".")

@@ -52,7 +52,8 @@ class Source:
         tls = access.new_tls_context()
         credentials = Credentials(*access.login)
         self.channel = BlockingChannel(access.endpoints, tls, options, credentials, has_tls=False)
-        self.cluster_id = 0  # of the first response
+        #: The cluster ID in the first response, or 0 until a member has responded.
+        self.cluster_id = 0
         self.snapshot_metadata = v2_metadata(*access.v2_login)
         self._txn_ops_max = TXN_OPS
 
@@ -127,14 +128,16 @@ class Source:
         method = "Maintenance/HashKV"
         request = rpc_pb2.HashKVRequest(revision=revision)
         result = self._call(method, request.SerializeToString(), _HASH_TIMEOUT_S)
-        if result.status.code == Code.OUT_OF_RANGE:  # or a member that lags has taken over
+        # This code also comes from a member that lags and has taken over the call.
+        if result.status.code == Code.OUT_OF_RANGE:
             return None
         response: rpc_pb2.HashKVResponse = self._decode(method, result, rpc_pb2.HashKVResponse)
         return response
 
     def lease_ids(self) -> list[int]:
         """Return the IDs of all leases."""
-        self.revision()  # a member lists the leases that it has applied
+        # A member lists only the leases that it has applied, so let it catch up first.
+        self.revision()
         method = "Lease/LeaseLeases"
         response = self._decode(method, self._call(method, b""), rpc_pb2.LeaseLeasesResponse)
         return [lease.ID for lease in response.leases]

@@ -23,8 +23,10 @@ class WriterDetector:
 
     def __init__(self, follower: Follower) -> None:
         self._follower = follower
-        self._write = ""  # the first one
-        self._emptied: dict[int, str] = {}  # for each lease, the deletion of its keys
+        #: Describes the first write of a client, and is empty if there was none.
+        self._write = ""
+        #: For each lease whose keys were all deleted, the description of that revision.
+        self._emptied: dict[int, str] = {}
 
     def observe(self, changes: Changes) -> None:
         """Examine a revision that the mirror has not taken yet."""
@@ -40,8 +42,10 @@ class WriterDetector:
         if self._write:
             raise StillWritingError(self._write)
         ended = list(self._emptied)
-        for lease in self._follower.source.granted_ttls_s(ended):
-            raise StillWritingError(self._emptied[lease])
+        # If a lease still exists, a client has deleted its keys.
+        remaining = list(self._follower.source.granted_ttls_s(ended))
+        if remaining:
+            raise StillWritingError(self._emptied[remaining[0]])
         return ended
 
 

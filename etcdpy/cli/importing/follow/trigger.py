@@ -21,7 +21,8 @@ class Trigger:
         return self
 
     def __exit__(self, *_: object) -> None:
-        signal.signal(signal.SIGUSR1, signal.SIG_IGN)  # by default, a late one ends the process
+        # With the default action, a late SIGUSR1 would end the process.
+        signal.signal(signal.SIGUSR1, signal.SIG_IGN)
 
     def arm(self) -> str:
         """Begin to accept Enter, and return how to switch."""
@@ -49,7 +50,7 @@ class Trigger:
         self._is_signalled = True
 
     def _owns_terminal(self) -> bool:
-        """A background job that reads from its terminal would be stopped."""
+        """Return whether the terminal can be read. A background job that tried would be stopped."""
         try:
             return self._has_input and os.tcgetpgrp(_STDIN) == os.getpgrp()
         except OSError:

@@ -71,7 +71,8 @@ class V2Api:
         """Return whether v2 authentication is enabled. If so, later requests send the login."""
         body = self._get_ok(_ENABLE_PATH, "its authentication status").body
         is_enabled = isinstance(body, dict) and bool(body.get("enabled"))
-        if is_enabled and self._login[0]:
+        user, _ = self._login
+        if is_enabled and user:
             self._client.login = b":".join(self._login)
         return is_enabled
 

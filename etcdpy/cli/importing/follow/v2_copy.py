@@ -53,7 +53,8 @@ class V2Copy:
         self._is_in_snapshot = status is not None and not options.is_skipped
         self._has_v2_data = status is not None and (status.has_v2_keys or status.has_v2_users)
         self._is_served = False
-        self._index = 0  # up to which the source's changes are copied, or are expirations
+        #: Up to this index, each of the source's changes is copied or is an expiration.
+        self._index = 0
         self._saved: Tree | None = None
         self._saved_index = 0  # the source's index just before its last snapshot
         self._listing: Listing | None = None
@@ -119,7 +120,9 @@ class V2Copy:
             if event is None:
                 path = b""
                 modified = 0
-                with suppress(SourceError):  # a binary value must not end a copy by snapshot
+                # The listing only names the key. It fails for a binary value, which must not end an
+                # import that takes the v2 store from a snapshot.
+                with suppress(SourceError):
                     listing = read_keys(self._api, self._options.hidden_paths)
                     path, modified = find_newest(listing.root)
                 what = f"v2 key {quoted(path)}" if modified >= index else "the v2 store"

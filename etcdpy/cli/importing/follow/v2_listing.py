@@ -124,6 +124,8 @@ def build_tree(root: Node, index: int) -> Tree:
 
 
 def _rows(root: Node) -> Iterator[tuple[Any, ...]]:
+    # A row has the depth, name, value, modified index, created index and expiration. The first two
+    # rows are the directories of the membership and of the keys.
     yield (NODE, 1, b"0", None, 0, 0, None)
     yield (NODE, 1, KEYS_ROOT[1:], None, 0, 0, None)
     for depth, name, node in walk(root, iter):
