@@ -18,9 +18,9 @@ from etcdpy.http.tls.issuing import Issuer, Key, Validity, encode_certificate, e
 CA_DAYS: Final = 3650
 #: A certificate begins this early, because a machine's clock may be behind.
 _SKEW: Final = timedelta(days=1)
-#: When the alert on expiring certificates fires.
+#: The alert on expiring certificates fires this long before their end.
 _SOON: Final = timedelta(weeks=3)
-#: When `cluster status --check` warns of a CA.
+#: `cluster status --check` warns this long before the end of a CA.
 _CA_SOON: Final = timedelta(days=90)
 _SERVER_AUTH: Final = ExtendedKeyUsageOID.SERVER_AUTH
 
@@ -84,7 +84,9 @@ class Authority:
             for attribute in old.subject.get_attributes_for_oid(NameOID.COMMON_NAME):
                 common_name = str(attribute.value)
             hosts = [*hosts, *list_served_hosts(old)]
-        start = min(datetime.now(UTC) - _SKEW, self.end)  # if the CA has expired, handshakes say so
+        # Even under an expired CA, the start must not be after the end. Handshakes then report the
+        # expiry.
+        start = min(datetime.now(UTC) - _SKEW, self.end)
         new = self._issuer.issue(common_name, key, Validity(start, self.end), [*hosts, *required])
         write_file(path, encode_certificate(new), PUBLIC)
 

@@ -36,7 +36,7 @@ _UNIT_REMEDY: Final = (
 
 
 class _AccessError(Exception):
-    """Its text continues a sentence that begins with the path."""
+    """A path cannot be accessed. The message continues a sentence that begins with the path."""
 
 
 def find_backup_directory(url: str) -> str:
@@ -80,8 +80,8 @@ class BackupDirectory:
                     f" dependency. {_UNIT_REMEDY}"
                 )
         self._problem = _find_problem(f"{self._path}/") if self._path else ""
-        # A new URL may be mistyped. A new, local directory would look like a backup, but not be
-        # shared.
+        # A new URL may be mistyped, so its directory must exist. If we created a local one, it
+        # would look like a backup without being shared.
         if self._problem and self._path != _find_absolute_directory(old_settings):
             raise ConfigError(
                 f"the backup's directory {self._path} {self._problem}; mount it on every machine"
@@ -147,7 +147,8 @@ def _hand_over(path: str, user: pwd.struct_passwd) -> None:
     elif owner == 0:
         try:
             # The owner of a directory such as /var/backups could replace all files in it.
-            if set(_access("ls", "--", f"{path}/").splitlines()) - {"lost+found"}:
+            names = _access("ls", "--", f"{path}/").splitlines()
+            if any(name != "lost+found" for name in names):
                 _warn(
                     f"{path} holds other files, so it still belongs to root; give it to"
                     f" {user.pw_name} with chown, or use an empty directory."

@@ -53,7 +53,8 @@ def write_cluster(
             )
     password = read_root_password(str(folder / "root-password") if plan.has_root_password else "")
     if password and (folder / "root-password").read_bytes() != f"{password}\n".encode():
-        write_file(folder / "root-password", f"{password}\n".encode())  # as a shell can read it
+        # Rewrite the file in the plain form that a shell can read.
+        write_file(folder / "root-password", f"{password}\n".encode())
     authority = Authority(folder, is_renewal=is_renewal, days=plan.days)
     if not (folder / SHARED).exists() or read_text(folder / SHARED) != settings.text:
         write_file(folder / SHARED, settings.text.encode(errors="surrogateescape"))
@@ -97,7 +98,8 @@ def write_cluster(
 def set_aside(folder: Path, addresses: Sequence[str]) -> Iterator[str]:
     """Move the folders of removed machines, and yield a line for each. Raises: OSError."""
     for own in (folder / address for address in addresses):
-        if (own / "etcdpy.env").exists() and not (own / "data").exists():  # a member may run there
+        # A folder that has data stays, because a member may be running in it.
+        if (own / "etcdpy.env").exists() and not (own / "data").exists():
             (folder / PREVIOUS).mkdir(0o700, exist_ok=True)
             paths = (folder / PREVIOUS / f"{own.name}.{number}" for number in itertools.count(1))
             kept = own.rename(next(path for path in paths if not path.exists()))
@@ -117,8 +119,8 @@ def _keep_replaced_password(folder: Path, plan: Plan) -> list[str]:
 
     Those folders may have the last copies of the password that the cluster accepts.
     """
-    paths = [folder / subfolder / "root-password" for subfolder in ("", *plan.machines)]
-    new, *copies = [path.read_bytes() if path.exists() else b"" for path in paths]
+    new = _read_password_file(folder)
+    copies = [_read_password_file(folder / address) for address in plan.machines]
     if not new:
         return []
     replaced = set(copies) - {new, b""}
@@ -129,6 +131,11 @@ def _keep_replaced_password(folder: Path, plan: Plan) -> list[str]:
         f"{MANUAL}/guides/secure.md#change-the-root-password."
         for path in kept
     ]
+
+
+def _read_password_file(folder: Path) -> bytes:
+    path = folder / "root-password"
+    return path.read_bytes() if path.exists() else b""
 
 
 def _write_credentials(

@@ -39,9 +39,11 @@ def _run(invocation: Invocation) -> int:
     added = parse_addresses(invocation.more_arguments)
     _check_names(folder, added, values["client"])
     with explaining_os_errors():
-        _change_plan(load_plan(folder), added, values)  # a mistake must leave no folder behind
+        # Check the plan first, so that a mistake leaves no folder behind.
+        _change_plan(load_plan(folder), added, values)
         folder.mkdir(0o700, exist_ok=True)
-        with locking(folder):  # or two runs could create different secrets
+        # Without the lock, two runs could create different secrets.
+        with locking(folder):
             old = load_plan(folder)
             plan = _change_plan(old, added, values)
             shared = shared_settings.prepare(folder, plan, old, _list_variables(plan, values))
@@ -70,6 +72,7 @@ def _run(invocation: Invocation) -> int:
 def _check_names(folder: Path, addresses: Sequence[str], clients: Sequence[str]) -> None:
     if not str(folder.resolve()).isprintable():
         raise ConfigError("the folder's path has a control character, or is not UTF-8")
+    # The pattern matches what looks like an IPv4 or IPv6 address.
     if not folder.exists() and re.fullmatch(r"[\d.]{7,}|.*:.*:.*", str(folder)):
         raise ConfigError(f"name a folder before the addresses: etcdpy init FOLDER {folder} ...")
     for address in addresses:
@@ -105,7 +108,7 @@ def _change_plan(old: Plan, added: Sequence[str], values: Mapping[str, Any]) -> 
             changed[flag.replace("-", "_")] = ",".join(map(str.strip, values[flag].split(",")))
     if values["client-cert-auth"]:
         changed["requires_client_certificates"] = True
-    return Plan(**old.model_dump() | changed)
+    return Plan(**(old.model_dump() | changed))
 
 
 def _list_variables(plan: Plan, values: Mapping[str, Any]) -> dict[str, str]:
@@ -162,7 +165,9 @@ def _describe(folder: Path, plan: Plan, changes: Changes, *, is_new: bool) -> st
 def _list_warnings(
     old: Plan, plan: Plan, changes: Changes, shared: Mapping[str, str]
 ) -> Iterator[str]:
-    is_adopted = not plan.has_root_password  # in every run, since a rebuild may be years later
+    # The warning about a handmade folder is repeated in every run, because a machine may be rebuilt
+    # years later.
+    is_adopted = not plan.has_root_password
     if is_adopted:
         yield (
             "This folder was made by hand, so the installed members keep their settings. A new\n"
@@ -209,7 +214,8 @@ def _list_steps(
                 f"Machines with an older release need the loop in {MANUAL}/guides/upgrade.md."
             )
         if is_renewal:
-            # The first member then cannot serve before the second has its certificate.
+            # With expired certificates, the loop stops at the first member, which cannot serve
+            # before the second has its new certificate.
             page = f"{MANUAL}/runbooks/certificates.md#if-they-have-already-expired"
             lines.append(f"If the members' certificates have already expired, follow {page}.")
         lines += [

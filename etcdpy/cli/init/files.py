@@ -20,7 +20,8 @@ PRIVATE = 0o600
 GENERATED: Final = ".generated"
 #: A folder with the replaced credentials. It is hidden, since scripts take `prod/*/` for machines.
 PREVIOUS: Final = ".previous"
-#: With the values after this line, 0.6.0 treats the shared settings as edits, and keeps them.
+#: In a file in `GENERATED`, the values without the shared settings follow this line. They make
+#: 0.6.0 treat the shared settings as edits, and keep them.
 _UNSHARED: Final = "# Without cluster.env:\n"
 _LOCK_TIMEOUT_S: Final = 150
 

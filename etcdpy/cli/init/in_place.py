@@ -17,7 +17,8 @@ def _run(invocation: Invocation) -> int:
         settings = {"ETCD_DATA_DIR": f"{STATE}/data"} | read_settings(folder)
         local = {name: _localize(value, folder) for name, value in settings.items()}
         # The same interpreter and script, without the command's words.
-        program = sys.orig_argv[1 : len(sys.orig_argv) - len(sys.argv) + 1]
+        word_count = len(sys.argv) - 1
+        program = sys.orig_argv[1 : len(sys.orig_argv) - word_count]
         os.execve(sys.executable, [sys.executable, *program], os.environ | local)
 
 

@@ -35,7 +35,8 @@ def _run(invocation: Invocation) -> int:
         change = Installation(folder, flags, stack)
         if flags["restart"]:
             edits = f" {SETTINGS} differs from the folder in {', '.join(change.edits)}."
-            print(restart.converge(change, flags) + edits * bool(change.edits))
+            outcome = restart.converge(change, flags)
+            print(outcome + edits if change.edits else outcome)
             return 0
         has_changed = change.write()
         change.start_if_new()

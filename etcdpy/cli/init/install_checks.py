@@ -40,7 +40,8 @@ def check(folder: Path, settings: Mapping[str, str], *, has_data: bool) -> None:
     for name in _REQUIRED:
         if not (folder / name).is_file():
             raise ConfigError(f"{folder / name} is missing; copy the machine's whole folder again")
-        if name != "etcdpy.sh" and not (folder / name).stat().st_size:  # the member needs no login
+        # The login script may be empty, because the member does not need it.
+        if name != "etcdpy.sh" and not (folder / name).stat().st_size:
             raise ConfigError(f"{folder / name} is empty; copy the machine's whole folder again")
     _check_cluster(folder)
     _check_member(folder, settings, has_data=has_data)
@@ -58,16 +59,20 @@ def check_settings(
 ) -> Iterator[str]:
     """Yield warnings about the settings that the member would get, with the machine's own edits.
 
-    Raises: ConfigError if they become invalid. A member that `is_held` may get others later.
+    Raises: ConfigError if they become invalid. If the member `is_held`, it does not start yet and
+    its settings can still be corrected, so that is only a warning.
     """
     if new != old:
         place = f"{folder / SETTINGS.name} or {SETTINGS}"
-        yield from validate(new, place, [new if is_held else old])
+        # A problem that the accepted settings have too is only a warning.
+        accepted = new if is_held else old
+        yield from validate(new, place, [accepted])
     if names := ", ".join(name for name in ACCESS if old.get(name) and not new.get(name)):
         yield f"the settings no longer have {names}. That changes who may connect."
     if names := ", ".join(_list_lost_names(folder)):
         yield f"the new certificate lacks {names}. If clients use that, add --name."
-    secrets = [folder / name for name in {*CREDENTIALS} - {"ca.pem", "member.pem", "root.pem"}]
+    certificates = ("ca.pem", "member.pem", "root.pem")
+    secrets = [folder / name for name in CREDENTIALS if name not in certificates]
     modes = [path.stat().st_mode for path in (*secrets, folder / SETTINGS.name) if path.exists()]
     others_may_enter = folder.stat().st_mode & 0o011
     if others_may_enter and any(mode & 0o044 for mode in modes):
@@ -102,7 +107,10 @@ def list_other_files(folder: Path, settings: Mapping[str, str]) -> dict[str, str
 
 
 def _is_intact(name: str) -> bool:
-    """An installed credential that is damaged must not prevent its own replacement."""
+    """Return whether an installed credential exists and can be parsed.
+
+    One that is damaged must not prevent its own replacement.
+    """
     path = CREDENTIALS[name]
     try:
         if name == "root-password":
@@ -148,12 +156,14 @@ def _check_member(folder: Path, settings: Mapping[str, str], *, has_data: bool) 
                 " one machine only, whose keys the cluster then gets"
             )
     if SETTINGS.exists():
-        # With a host name, a member listens on any machine. An address that has left may change.
-        own = variables.parse(read_text(SETTINGS)).get(_PEER_URL)
-        if own != settings.get(_PEER_URL) and own in settings.get("ETCD_JOIN", "").split(","):
+        # With a host name, a member can listen on any machine, so `_check_address` cannot detect
+        # another machine's folder. The installed URL may change only if it has left the cluster.
+        installed_url = variables.parse(read_text(SETTINGS)).get(_PEER_URL)
+        is_still_listed = installed_url in settings.get("ETCD_JOIN", "").split(",")
+        if installed_url != settings.get(_PEER_URL) and is_still_listed:
             raise ConfigError(
-                f"this machine is {own}, so {folder} is for another one; to give it another"
-                f" address, see {MANUAL}/runbooks/change-address.md"
+                f"this machine is {installed_url}, so {folder} is for another one; to give it"
+                f" another address, see {MANUAL}/runbooks/change-address.md"
             )
 
 
@@ -177,10 +187,8 @@ def _check_address(host: str, folder: Path) -> None:
 
 def _check_key(folder: Path) -> None:
     """The folder may lack the certificate or its key, if another tool installs that."""
-    path, key = (
-        folder / name if (folder / name).exists() else CREDENTIALS[name]
-        for name in ("member.pem", "member-key.pem")
-    )
+    path = _locate_credential(folder, "member.pem")
+    key = _locate_credential(folder, "member-key.pem")
     try:
         with suppress(FileNotFoundError):
             ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).load_cert_chain(path, key, password="")
@@ -189,6 +197,11 @@ def _check_key(folder: Path) -> None:
             f"{path} does not match its key, or one of them is damaged; copy the machine's whole"
             " folder again"
         ) from None
+
+
+def _locate_credential(folder: Path, name: str) -> Path:
+    """Return the folder's file of this name, or else the installed one."""
+    return folder / name if (folder / name).exists() else CREDENTIALS[name]
 
 
 def _check_certificate(folder: Path) -> None:
@@ -208,7 +221,8 @@ def _check_certificate(folder: Path) -> None:
             f"no CA in {folder}/ca.pem has issued {path}; run etcdpy init with --renew, and copy"
             " the machine's folder again"
         )
-    if not _is_trusted(old, folder / "ca.pem"):  # and so, probably, those of the peers
+    # The peers' certificates probably come from the same CA as the installed one.
+    if not _is_trusted(old, folder / "ca.pem"):
         raise ConfigError(
             f"no CA in {folder}/ca.pem has issued the installed certificate, so this machine would"
             f" reject its peers. The folder may be outdated; see {_LOST_FOLDER}"
@@ -246,7 +260,10 @@ def _list_lost_names(folder: Path) -> list[str]:
 
 
 def _check_password(folder: Path) -> None:
-    """Only the running member knows which password works. Without it, the old file is kept too."""
+    """Reject a new root password if the running member accepts only the old one.
+
+    If the member does not respond, the new file is installed, and the old one is kept as a copy.
+    """
     if not (_differs(folder, "root-password") and SETTINGS.exists()):
         return
     old_path = CREDENTIALS["root-password"]

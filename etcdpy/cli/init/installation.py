@@ -67,7 +67,8 @@ class Installation:
         self.state = state = service.wait_while_stopping()
         is_running = bool(state["InvocationID"]) and not service.is_stopped(state)
         self._is_first = (not SETTINGS.exists() or _UNSTARTED.exists()) and not is_running
-        # At a boot, it would take the ports of the etcd that it is to replace.
+        # A held member is neither started nor enabled. At a boot, it would take the ports of the
+        # etcd that it is to replace.
         self._is_held = flags["no-start"] or (
             not self._is_first and state["UnitFileState"] == "disabled"
         )
@@ -133,7 +134,8 @@ class Installation:
         shutil.rmtree(_SAVED_BY_0_8, ignore_errors=True)
         notes = [*_install_credentials(folder, user)]
         notes += command_links.install()
-        # Before the settings, because after an interruption those look as if nothing were due.
+        # Write these marks before the settings. After an interruption, the new settings alone would
+        # look as if no start or restart were due.
         if self.must_start:
             write_file(_UNSTARTED, b"")
         elif not self._is_first and self.needs_restart:
@@ -202,7 +204,10 @@ def _find_or_add_user() -> pwd.struct_passwd:
 
 
 def _warn_of_unreadable(paths: Iterable[str], user: pwd.struct_passwd) -> None:
-    """This is no error, because an edited unit may give the member further groups."""
+    """Warn of the files that the member's user cannot read.
+
+    They are no error, because an edited unit may give the member further groups.
+    """
     groups = [group.gr_gid for group in grp.getgrall() if _USER in group.gr_mem]
     for path in filter(os.path.exists, paths):
         command = ["test", "-r", path]
@@ -260,7 +265,7 @@ def _install_settings(folder: Path) -> Iterator[str]:
         elif path == SETTINGS and (names := variables.compare(old, new)):
             kept = keep_previous(Path(SECRETS), path.name, old.encode(errors="surrogateescape"))
             lines.append(f"Changed {', '.join(names)} in {path}. The old one is in {kept}.")
-            if "ETCD_BACKUP_URL" in {*names} - variables.parse(new).keys():
+            if "ETCD_BACKUP_URL" in names and "ETCD_BACKUP_URL" not in variables.parse(new):
                 lines.append(
                     "Warning: the backup is now turned off. To keep it, give init --backup-url."
                 )

@@ -36,7 +36,8 @@ PATIENCE_S: Final = 20.0
 QUEUE_S: Final = 150.0
 #: More than a member's default request timeout, after which it says why it has no quorum.
 _REQUEST_TIMEOUT_S: Final = 10.0
-#: The loop stops at its first failure, so it never reaches the others by itself.
+#: The operator's shell loop over the machines stops at its first failure, so it never reaches the
+#: other machines by itself.
 REPAIR_OTHERS: Final = (
     "If other members keep failing, copy the corrected folders to their machines, run this command"
     " on each of them even if it fails on one, and then run the loop again"
@@ -84,7 +85,8 @@ class Permission:
                     f" {REPAIR_OTHERS}"
                 )
             if obstacle != shown:
-                print(printable(f"Waiting, because {(shown := obstacle)}."), flush=True)
+                shown = obstacle
+                print(printable(f"Waiting, because {obstacle}."), flush=True)
             time.sleep(2)
 
     def release(self) -> None:
@@ -113,7 +115,9 @@ class Permission:
             if not (fault := self.probe(url, "/readyz?exclude=data_corruption")):
                 self._voter_url = url
                 break
-        else:  # only the member's own word, given twice, proves that there is no service to lose
+        else:
+            # The last fault is this member's. There is no service to lose only if the member itself
+            # says twice that it is not ready.
             is_down = fault.startswith(_NOT_READY) and self.probe(self.own_url).startswith(
                 _NOT_READY
             )
@@ -123,8 +127,9 @@ class Permission:
                 # The lease comes first, or another run could stop a member that we have counted.
                 if not is_dry_run and not self._lock(client):
                     return _TAKEN
-                user, password = self._security()[2:4]
-                rows = ReportSource(client, (user, password), is_v2_required=False).fetch(1, "")
+                security = self._security()
+                login = (security.user, security.password)
+                rows = ReportSource(client, login, is_v2_required=False).fetch(1, "")
                 return find_obstacle(self._name, [*pool.map(self._examine, rows["members"])])
         except CtlError as error:
             if _WRONG_PASSWORD in str(error):  # neither waiting nor downtime is the remedy
@@ -145,7 +150,9 @@ class Permission:
             if "lease already exists" in str(error):
                 return False
             if "database space exceeded" in str(error):
-                return True  # the alternative is --allow-downtime, which counts no voters either
+                # A full database grants no lease, so continue without one. The operator could
+                # otherwise only use --allow-downtime, which does not even count the voters.
+                return True
             raise
         self._valid_until_s = until_s
         return True
@@ -156,7 +163,8 @@ class Permission:
         if not is_voting or row["condition"] not in ("", State.BACKUP_FAILING):
             fault = f"is {row['condition'] or row['state']}"
         else:
-            fault = self.probe("".join(row["client_urls"][:1]))
+            urls = row["client_urls"]
+            fault = self.probe(urls[0] if urls else "")
         return Peer(row["name"], not row["is_learner"], fault)
 
     def _security(self) -> SecurityConfig:

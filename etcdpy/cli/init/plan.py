@@ -21,7 +21,7 @@ _MAIL: Final = "mail.json"
 _MAIL_FIELDS: Final = ("mail_to", "accept")
 #: The release that last wrote the folder. 0.7.0 would reject it as a field of the plan.
 _VERSION: Final = f"{GENERATED}/version"
-#: What a folder holds that was made with OpenSSL, as the manual of 0.5.0 said.
+#: The files of a folder that was made by hand with OpenSSL, following the manual of 0.5.0.
 _MANUAL_FILES: Final = ("ca.pem", "ca-key.pem", "token", "backup.key")
 #: Cron sends no mail to an address with other characters.
 _RECIPIENT: Final = re.compile(r"[a-zA-Z0-9][\w.+-]*(@[\w.-]+)?", re.ASCII)
@@ -52,12 +52,14 @@ class Plan(BaseModel, frozen=True, extra="forbid"):
             raise ValueError("a name is not spelled as etcdpy init writes it")
         if len(self.machines) > MEMBERS_MAX:
             raise ConfigError(f"a cluster can have at most {MEMBERS_MAX} members")
-        if len({*map(is_loopback, self.machines)}) > 1:
+        are_loopback = [is_loopback(address) for address in self.machines]
+        if any(are_loopback) and not all(are_loopback):
             raise ConfigError(
                 "other machines cannot reach a loopback address; use only loopback addresses for a"
                 " trial on this machine, and another folder for a real cluster"
             )
-        if len({":" in address for address in self.machines if is_ip(address)}) > 1:
+        are_ipv6 = [":" in address for address in self.machines if is_ip(address)]
+        if any(are_ipv6) and not all(are_ipv6):
             raise ConfigError(
                 "use either IPv4 or IPv6 addresses, because a member must connect to its peers from"
                 " the address in its certificate"
@@ -68,13 +70,17 @@ class Plan(BaseModel, frozen=True, extra="forbid"):
     def _check_mail(self) -> Self:
         if self.mail_to and not all(map(_RECIPIENT.fullmatch, self.mail_to.split(","))):
             raise ConfigError("--mail-to takes addresses with commas, as in: ops@example.com,root")
-        if self.accept and {*self.accept.split(",")} - {*Name}:
+        if self.accept and not set(self.accept.split(",")).issubset(Name):
             raise ConfigError(f"--accept takes only {', '.join(Name)}")
         return self
 
     @property
     def size(self) -> int:
-        """The number of voters. A fourth would tolerate no more failures, so it is a standby."""
+        """The number of voters.
+
+        An even number above two tolerates no more failures than the odd number below it, so one
+        machine is then a standby.
+        """
         count = min(len(self.machines), CLUSTER_SIZE_MAX)
         return count - 1 if count > 2 and count % 2 == 0 else count
 
@@ -86,8 +92,12 @@ class Plan(BaseModel, frozen=True, extra="forbid"):
     def save(self, folder: Path) -> None:
         """Write the plan. Raises: OSError."""
         # An older release rejects a field that it does not know.
-        unused = {name for name in ("names", "days") if not getattr(self, name)} | {*_MAIL_FIELDS}
-        write_file(folder / PLAN, self.model_dump_json(indent=2, exclude=unused).encode() + b"\n")
+        omitted = set[str](_MAIL_FIELDS)
+        if not self.names:
+            omitted.add("names")
+        if not self.days:
+            omitted.add("days")
+        write_file(folder / PLAN, self.model_dump_json(indent=2, exclude=omitted).encode() + b"\n")
         if self.mail_to or self.accept or (folder / _MAIL).exists():
             mail = self.model_dump_json(indent=2, include={*_MAIL_FIELDS})
             write_file(folder / _MAIL, f"{mail}\n".encode())
@@ -110,7 +120,9 @@ def load_plan(folder: Path) -> Plan:
         )
     if (folder / PLAN).exists():
         plan = _read(folder / PLAN)
-        mail = _read(folder / _MAIL) if (folder / _MAIL).exists() else plan
+        if not (folder / _MAIL).exists():
+            return plan
+        mail = _read(folder / _MAIL)
         return plan.model_copy(update=mail.model_dump(include={*_MAIL_FIELDS}))
     if all((folder / name).is_file() for name in _MANUAL_FILES):
         names = sorted(path.parent.name for path in folder.glob("*/member.pem"))

@@ -88,11 +88,12 @@ def _describe_outcome(action: Action, *, is_new: bool, has_changes: bool) -> str
 
 def _check_restart(change: Installation, used: Mapping[str, str]) -> None:
     """Reject a restart with which the member would fail, or lose data."""
-    for step in install_checks.list_unfinished(change.folder, used, change.upcoming):
+    step = next(install_checks.list_unfinished(change.folder, used, change.upcoming), None)
+    if step is not None:
         raise FatalError(f"{step} Nothing was changed")
-    for name in _list_moved(used, change.upcoming):
+    if moved := _list_moved(used, change.upcoming):
         raise FatalError(
-            f"{name} would change, and a copy of the member's data may lack its latest"
+            f"{moved[0]} would change, and a copy of the member's data may lack its latest"
             " writes. Stop the member, move its data there in place of any copy, run this"
             " command again, and start the member. If you are only correcting a mistyped"
             " directory, skip the move. Nothing was changed"
@@ -110,7 +111,7 @@ def _resolve(directory: str | None) -> Path | None:
 
 
 def _confirm(before: Mapping[str, str], permission: Permission) -> None:
-    """A suspended or slow run must not act on what it knew earlier."""
+    """Check that the state and the permission still hold, since a run may be slow or suspended."""
     if service.read_state()["ActiveState"] != before["ActiveState"] or permission.has_expired:
         raise FatalError(
             "the member was not restarted, because its state has changed meanwhile, or this run has"
@@ -126,7 +127,8 @@ def _await_member(change: Installation, permission: Permission, build: Path, act
     url = (change.settings | change.new).get("ETCD_ADVERTISE_CLIENT_URLS", "").split(",")[0]
     fault = _await_service(permission, url)
     if not fault and action is not Action.KEEP_RUNNING:
-        time.sleep(service.PROBATION_S)  # in which its clients return, and it may still crash
+        # During this time the member's clients return, and it may still crash.
+        time.sleep(service.PROBATION_S)
         fault = _await_service(permission, url)
     if not fault and not running.runs(service.read_state(), build):
         fault = f"does not run {build}; see ExecStart in: systemctl cat etcdpy"

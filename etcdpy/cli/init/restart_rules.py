@@ -55,7 +55,7 @@ def find_obstacle(name: str, members: Sequence[Peer]) -> str:
     voters = [member for member in members if member.is_voter]
     others = [voter for voter in voters if voter.name != name]
     faults = [f"{voter.name} {voter.fault}" for voter in others if voter.fault]
-    is_voter = others != voters
+    is_voter = any(voter.name == name for voter in voters)
     healthy_count = len(others) - len(faults)
     if not is_voter or healthy_count >= majority(len(voters)):
         return ""

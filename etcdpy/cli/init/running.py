@@ -61,6 +61,7 @@ def _read(state: Mapping[str, str], name: str) -> bytes:
 
 
 def _is_newer(path: Path, state: Mapping[str, str]) -> bool:
+    """Return whether a file has changed since the process started."""
     start_us = int(state["ExecMainStartTimestampMonotonic"] or 0)
     age_s = time.monotonic() - start_us / 1e6 if start_us else 0.0
     return path.exists() and 0 <= time.time() - path.stat().st_ctime < age_s

@@ -16,7 +16,7 @@ SETTINGS: Final = Path("/etc/etcdpy.env")
 UNIT: Final = Path("/etc/systemd/system/etcdpy.service")
 PROFILE: Final = Path("/etc/profile.d/etcdpy.sh")
 DATA: Final = Path(STATE, "data")
-#: By their names in a machine's folder.
+#: The installed path of each credential, by its name in a machine's folder.
 CREDENTIALS: Final = {"token": Path(TOKEN)} | {
     name: Path(SECRETS, name)
     for name in (
@@ -88,7 +88,10 @@ def wait_while_stopping(replaced: str | None = None) -> dict[str, str]:
 
 
 def restart(state: dict[str, str]) -> None:
-    """Replace the process. As one job of systemd, that survives our end. Raises: FatalError."""
+    """Replace the process. Raises: FatalError.
+
+    The restart is one job of systemd, so it completes even if this command is killed.
+    """
     systemctl("reset-failed", "etcdpy")
     systemctl("restart", "--no-block", "etcdpy")
     wait_while_stopping(state["InvocationID"])

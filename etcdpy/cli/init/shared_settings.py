@@ -156,7 +156,7 @@ def _check_lines(path: Path, text: str) -> Iterator[str]:
     Yield a warning for a line that only looks like a mistake, since a cluster may run with it.
     """
     for number, line in enumerate(text.split("\n"), 1):
-        if line.strip()[:1] in ("", "#", ";"):
+        if not line.strip() or line.strip().startswith(("#", ";")):
             continue
         place = f"{path}, line {number}"
         assignments = variables.parse_as_written(line)
@@ -245,7 +245,8 @@ def _read_machines(folder: Path, addresses: list[str]) -> dict[str, _Machine]:
         last = folder / address / GENERATED / "etcdpy.env"
         current = folder / address / "etcdpy.env"
         if current.exists() and last.exists():
-            read_settings(folder / address)  # an empty file is no edit
+            # This rejects an empty file, which must not count as an edit.
+            read_settings(folder / address)
             machines[address] = _Machine(read_generated(last), read_text(current))
     return machines
 

@@ -28,9 +28,12 @@ MEMBER: Final = "member"
 
 def render_settings(plan: Plan, address: str, shared: Mapping[str, str]) -> str:
     """Return the variables of the member on one machine. `shared` replaces and adds some."""
-    own = address if is_ip(address) or is_loopback(address) else "0.0.0.0"  # a name cannot be bound
+    # A member cannot listen on a host name, so it then listens on all addresses.
+    own = address if is_ip(address) or is_loopback(address) else "0.0.0.0"
     listened = [own] if own == "0.0.0.0" or is_loopback(own) else [own, "127.0.0.1"]
-    certificate, key, ca = (f"{SECRETS}/{name}.pem" for name in (MEMBER, f"{MEMBER}-key", "ca"))
+    certificate = f"{SECRETS}/{MEMBER}.pem"
+    key = f"{SECRETS}/{MEMBER}-key.pem"
+    ca = f"{SECRETS}/ca.pem"
     backup_url = shared.get("ETCD_BACKUP_URL", plan.backup_url)
     sections = {
         "This machine.": {
@@ -109,7 +112,8 @@ def render_etcdctl_variables(plan: Plan, folder: Path, *, has_endpoints: bool = 
 
 def render_curl_options(plan: Plan, folder: Path, password: str) -> str:
     """Return the file for `curl -K` that logs in as root."""
-    # Otherwise a URL without https:// would send the password unencrypted.
+    # Without the two `proto` options, a URL that lacks https:// would send the password
+    # unencrypted.
     values = {"proto": "=https", "proto-default": "https", "cacert": f"{folder}/ca.pem"}
     if plan.requires_client_certificates:
         # In this option, a colon would begin the key's password.

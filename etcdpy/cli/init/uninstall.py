@@ -109,7 +109,8 @@ def _is_in_state(path: Path) -> bool:
 
 def _delete_data(places: Mapping[str, str]) -> None:
     """Delete only what a member has written. Raises: ConfigError if some of that would remain."""
-    for name in _find_other_places(places):
+    name = next(_find_other_places(places), None)
+    if name is not None:
         raise ConfigError(
             f"{name} is {places[name]}, so nothing was deleted. Delete that and its data by hand,"
             " or run this without --delete-data"
@@ -130,7 +131,8 @@ def _delete_data(places: Mapping[str, str]) -> None:
                 )
         if (folder / layout.LOCK_NAME).exists():
             files = OsFiles()
-            files.close(lock_directory(files, str(folder)))  # fails if a member was started by hand
+            # Taking the lock fails if a member that was started by hand is running.
+            files.close(lock_directory(files, str(folder)))
     for folder in dict.fromkeys(folders):
         if folder == Path(STATE):  # it stays, since it may be a mount point
             _remove(*(folder / name for name in _DATA_FILES))
@@ -145,7 +147,8 @@ def _delete_data(places: Mapping[str, str]) -> None:
 def _find_copies(settings: Mapping[str, str]) -> Iterator[Path]:
     """Yield the copies of the machine's folder, but never the original in the cluster's folder."""
     folders = [*map(Path, read_text(FOLDERS).splitlines())] if FOLDERS.exists() else []
-    if name := settings.get("ETCD_NAME"):  # the previous release recorded none
+    # The previous release did not record its folders, so also look in the usual places.
+    if name := settings.get("ETCD_NAME"):
         folders += [Path.home() / name, Path.cwd() / name]
     token = CREDENTIALS["token"]
     for folder in dict.fromkeys(path.resolve() for path in folders):

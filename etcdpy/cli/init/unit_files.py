@@ -92,7 +92,7 @@ def read_loaded_environment(state: Mapping[str, str]) -> dict[str, str]:
 def _combine(
     assignments: list[str], patterns: list[str], unset: list[str], replaced: Mapping[Path, str]
 ) -> dict[str, str]:
-    """The files override the unit's own assignments, wherever their lines are."""
+    """Return the resulting variables. The files override the unit's own assignments."""
     environment = {}
     for assignment in assignments:
         name, separator, value = assignment.partition("=")
