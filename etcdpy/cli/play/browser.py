@@ -24,9 +24,9 @@ def open_browser(url: str, environ: Mapping[str, str]) -> bool:
         program = shutil.which(command[0], path=environ.get("PATH"))
         if program is None:
             continue
-        if _TEXT_BROWSERS & {
-            os.path.basename(path) for path in (program, os.path.realpath(program))
-        }:
+        name = os.path.basename(program)
+        resolved_name = os.path.basename(os.path.realpath(program))
+        if name in _TEXT_BROWSERS or resolved_name in _TEXT_BROWSERS:
             continue
         try:
             # In its own session it cannot reach the terminal, and Ctrl-C does not close it.
@@ -54,7 +54,10 @@ def _commands(url: str, environ: Mapping[str, str]) -> Iterator[list[str]]:
         except ValueError:
             continue
         if words:
-            yield [word.replace("%s", url) for word in words] + ([] if "%s" in text else [url])
+            command = [word.replace("%s", url) for word in words]
+            if "%s" not in text:
+                command.append(url)
+            yield command
     if sys.platform == "darwin":
         yield ["open", url]
     elif environ.get("DISPLAY") or environ.get("WAYLAND_DISPLAY"):

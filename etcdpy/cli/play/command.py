@@ -150,7 +150,8 @@ def _catch_signals() -> asyncio.Event:
     """Return an event that a signal sets. A second signal does not interrupt the clean-up."""
     stopping = asyncio.Event()
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-        if signal.getsignal(number) is not signal.SIG_IGN:  # as under nohup
+        # An ignored signal stays ignored, such as SIGHUP under nohup.
+        if signal.getsignal(number) is not signal.SIG_IGN:
             asyncio.get_running_loop().add_signal_handler(number, stopping.set)
     return stopping
 

@@ -42,7 +42,7 @@ def authorization_of(exchange: Exchange) -> str:
 
 class _Route(NamedTuple):
     member: Observed
-    is_chosen: bool  # by the client
+    is_chosen: bool  # whether the client has named this member
 
 
 class Forwarder:
@@ -131,11 +131,13 @@ class Forwarder:
 
     def _end_stale(self) -> None:
         for scope, (member, is_chosen) in list(self._open.items()):
-            if not (member.is_serving and (is_chosen or member is self._playground.serving)):
+            is_wanted = is_chosen or member is self._playground.serving
+            if not member.is_serving or not is_wanted:
                 self._end(scope)
 
     def _end(self, scope: asyncio.Timeout) -> None:
         if self._open.pop(scope, None) is not None:
+            # A deadline in the past cancels the request.
             scope.reschedule(0)
 
 

@@ -48,14 +48,17 @@ class Overwritten(NamedTuple):
 
 def find_overwritten(before: View, after: View) -> list[Entry]:
     """Return the entries of `before` that are missing from `after`, or have another term there."""
-    uncommitted = map(before.find_entry, range(before.commit + 1, before.last_index + 1))
-    return [
-        old
-        for old in uncommitted
-        if old is not None
+    overwritten: list[Entry] = []
+    for index in range(before.commit + 1, before.last_index + 1):
+        old = before.find_entry(index)
+        if old is None:
+            continue
         # An entry that is only too old for the view has not been overwritten.
-        and (old.index > after.last_index or (after.find_entry(old.index) or old).term != old.term)
-    ]
+        new = after.find_entry(old.index)
+        has_other_term = new is not None and new.term != old.term
+        if old.index > after.last_index or has_other_term:
+            overwritten.append(old)
+    return overwritten
 
 
 def choose_columns(

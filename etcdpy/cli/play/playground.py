@@ -51,10 +51,14 @@ _FAULTS: Final = {
     "pause": _Fault(control.pause, (State.RUNNING,), Kind.FAULT, "was paused"),
     "resume": _Fault(control.resume, (State.PAUSED,), Kind.REPAIR, "was resumed"),
     "wipe": _Fault(
-        disk_faults.wipe, tuple(State), Kind.FAULT, "restarted with an empty disk", True
+        disk_faults.wipe, tuple(State), Kind.FAULT, "restarted with an empty disk", loses_data=True
     ),
     "damage": _Fault(
-        disk_faults.damage, tuple(State), Kind.FAULT, "restarted with a damaged log", True
+        disk_faults.damage,
+        tuple(State),
+        Kind.FAULT,
+        "restarted with a damaged log",
+        loses_data=True,
     ),
 }
 #: The actions of `Playground.act`, which need a member.
@@ -111,7 +115,8 @@ class Playground:
     async def act(self, action: str, member: Observed) -> None:
         """Apply one of `MEMBER_ACTIONS`, after any earlier action. Raises: ActionError."""
         async with self._lock:
-            await self._poll()  # the view that remains if the member stops responding
+            # Take a last view, which stays on the page if the member stops responding.
+            await self._poll()
             if action == "isolate":
                 await self._isolate(member)
             else:
@@ -186,6 +191,7 @@ class Playground:
         name = member.server.name
         others = self.members.values()
         views = [peer.view for peer in others if peer.state is State.RUNNING]
+        # The leader's explanation comes first.
         views.sort(key=lambda view: view.role is not Role.LEADER)
         if member.state is State.WAITING:
             reasons = [view.joiners[name] for view in views if name in view.joiners]
@@ -223,7 +229,8 @@ class Playground:
             member.is_repairing = True
             member.is_behind = False
         member.state = state_of(member.server, is_repairing=member.is_repairing)
-        if action == "restart":  # it starts as a follower, which is not a step down
+        # A restarted member is a follower. The timeline must not report that as a step down.
+        if action == "restart":
             member.view = member.view._replace(role=Role.FOLLOWER, leader_id=0, received={})
         self.timeline.add(fault.kind, f"{name} {fault.done}")
 
@@ -266,7 +273,8 @@ class Playground:
             member.overwritten = Overwritten(dropped, time.monotonic())
             self.timeline.add(Kind.LOG, timeline.describe_overwritten(name, dropped))
         if not view.leader_id or member.is_isolated or state is not State.RUNNING:
-            member.is_behind |= view.term > 0 and commit - view.commit >= _BEHIND_MIN
+            if view.term > 0 and commit - view.commit >= _BEHIND_MIN:
+                member.is_behind = True
         elif member.is_behind and view.commit == commit:
             member.is_behind = False
             self.timeline.add(Kind.LOG, f"{name} caught up, to entry {commit}")

@@ -152,7 +152,8 @@ class PlayServer(Server):
         key = _get(fields, "key", str)
         value = _get(fields, "value", str)
         result = await write_through(self._session, member, key, value, token)
-        await self._playground.poll()  # an election that the write needed comes first
+        # Poll first, so that the timeline shows an election before the write that needed it.
+        await self._playground.poll()
         kind = Kind.ACKNOWLEDGED if result.outcome is Outcome.ACKNOWLEDGED else Kind.REJECTED
         self._playground.timeline.add(kind, result.text.removesuffix("."))
         return json_response(HTTPStatus.OK, result._asdict())

@@ -47,7 +47,9 @@ async def write_through(
     if state_of(member.server) is State.RUNNING and not member.is_serving:
         return Result(Outcome.REJECTED, f"{name} accepts no writes until it has joined a majority.")
     # Without this header, a member that has no leader queues the write until one is elected.
-    headers = {"Grpc-Metadata-Hasleader": "true"} | ({"Authorization": token} if token else {})
+    headers = {"Grpc-Metadata-Hasleader": "true"}
+    if token:
+        headers["Authorization"] = token
     try:
         async with session.post(
             f"{member.server.client_url}/v3/kv/put",
