@@ -49,6 +49,7 @@ def _run(invocation: Invocation) -> int:
             )
     stopped = set(values["confirm-stopped"])
     unconfirmed = [name for name in survey.lost if name not in stopped]
+    # Prompt only if --confirm-stopped was not given. An incomplete list is an error.
     if unconfirmed and (stopped or not _prompt(survey.lost)):
         words.append(f"--confirm-stopped={','.join(survey.lost)}")
         raise ConfigError(
@@ -60,7 +61,9 @@ def _run(invocation: Invocation) -> int:
 
 
 def _list(names: Sequence[str]) -> str:
-    return " and ".join(filter(None, (", ".join(names[:-1]), names[-1])))
+    """Return the names as in "a, b and c"."""
+    all_but_last = ", ".join(names[:-1])
+    return " and ".join(part for part in (all_but_last, names[-1]) if part)
 
 
 def _prompt(lost: tuple[str, ...]) -> bool:

@@ -90,7 +90,7 @@ def rewrite(data_dir: DataDir, unique_stores: Sequence[str], *, keeps_places: bo
         stored_membership.record_bumped_revision(tree, rewritten.new_revision)
         keep_set_aside(data_dir.files, data_dir.layout)
         _install(start, replayer, forced.hard_state)
-    # Last, because the quarantine must stay if the old log does.
+    # These steps come last, because the quarantine must stay as long as the old log does.
     with fatal_on_os_error("record the member's admission in", data_dir.path):
         # The former peers' logs now fork from this one, so none may provide a snapshot.
         records = start.bindings.records
