@@ -35,9 +35,8 @@ _POINT_FLAGS: Final = {"to-time": Axis.TIME, "to-revision": Axis.REVISION, "to-i
 
 
 def _parse_number(text: str) -> int:
-    if not (
-        text.isascii() and text.isdecimal() and len(text) < 20 and 0 < int(text) <= _NUMBER_MAX
-    ):
+    is_short_number = text.isascii() and text.isdecimal() and len(text) < 20
+    if not is_short_number or not 0 < int(text) <= _NUMBER_MAX:
         raise ValueError(f"expected a number from 1 to {_NUMBER_MAX}")
     return int(text)
 
@@ -64,7 +63,8 @@ def _read_point(values: Mapping[str, Any]) -> Point | None:
     value = values[given[0]]
     if isinstance(value, ParsedTime):
         say(value.note)
-        return Point(Axis.TIME, value.time_ns // NS_PER_MS, value.time_ns > time.time_ns())
+        is_in_future = value.time_ns > time.time_ns()
+        return Point(Axis.TIME, value.time_ns // NS_PER_MS, is_in_future)
     return Point(_POINT_FLAGS[given[0]], value)
 
 

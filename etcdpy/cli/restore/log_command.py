@@ -81,13 +81,14 @@ class _Printer:
 
     def _json_of(self, entry: Changes, change: Change) -> dict[str, Any]:
         is_v3 = change.api == "v3"
+        revision_before = entry.revision - 1 if is_v3 else entry.revision
         return {
             "time": format_time_ms(entry.time_ms),
             "api": change.api,
             "timeline": self._timeline,
             "revision": entry.revision if is_v3 else None,
             "index": entry.log_index,
-            "before": {"revision": entry.revision - is_v3, "index": entry.log_index - 1},
+            "before": {"revision": revision_before, "index": entry.log_index - 1},
             "action": change.action,
             "key": _decode(change.key),
             "lastKey": _decode(change.last_key) or None,
@@ -158,7 +159,9 @@ def _choose_catalog(url: str, catalogs: list[Catalog], timeline: str, since_ms: 
 def _route_through(timeline: str, span: Range, since_ms: int) -> Route:
     starts = [info for info in span.checkpoints if info.time_ms < since_ms]
     end = Point(Axis.INDEX, span.last_index)
-    return Route(timeline, end, span, starts[::-1] or span.checkpoints[:1], None)
+    # Start at the newest checkpoint before `since_ms`, or at the first if none is that old.
+    checkpoints = starts[::-1] if starts else span.checkpoints[:1]
+    return Route(timeline, end, span, checkpoints, None)
 
 
 def _list(archive: Archive, route: Route, scope: Scope, path: bytes, printer: _Printer) -> None:
@@ -205,7 +208,8 @@ def _run(invocation: Invocation) -> int:
     archive = open_archive(url, key_path or os.environ.get("ETCD_BACKUP_KEY_FILE", ""))
     catalogs = read_catalogs(archive, Point(Axis.TIME, since_ms))
     catalog = _choose_catalog(archive.target.url, catalogs, values["timeline"], since_ms)
-    prefix = prefix.removesuffix("*")  # as `etcdctl top` prints a prefix
+    # `etcdctl top` prints a prefix with a final *, so accept that form too.
+    prefix = prefix.removesuffix("*")
     low = os.fsencode(prefix)
     interval = None if values["api"] == "v2" else KeyInterval(low, prefix_end(low))
     scope = Scope(interval, has_v2=values["api"] != "v3")
@@ -222,7 +226,8 @@ def _run(invocation: Invocation) -> int:
     if omitted_count:
         _note(f"Less likely accidents left out: {omitted_count:,}. Raise --accidents to see them.")
     flags = ["--timeline", catalog.timeline] if len(catalogs) > 1 else []
-    flags += ["--backup-key-file", key_path] if key_path else []
+    if key_path:
+        flags += ["--backup-key-file", key_path]
     for line in suggest(accidents, prefix, url, flags):
         _note(line)
     return 0

@@ -81,7 +81,6 @@ def run(config: Config, backup: Backup) -> int:
     """Restore the backup and return the exit code. Raises: ConfigError, FatalError."""
     if not 0 <= backup.bump <= _BUMP_MAX:
         raise ConfigError(f"--{_BUMP} must be from 0 to {_BUMP_MAX}, got {backup.bump}")
-    # imported late because only a restore needs it
     from etcdpy.server.restore.from_snapshot_file import restore  # noqa: PLC0415 - only a restore needs it
 
     claim_gc()

@@ -40,13 +40,17 @@ def choose(
     The runs come before the parts of any, so that a loop over many directories hides no other run.
     """
     counted = set[Accident]()
-    for size in (4 * limit, 40 * limit):  # some will turn out to change nothing
+    # Rehearse more runs than are listed, because some will turn out to change nothing.
+    for size in (4 * limit, 40 * limit):
         candidates = [run for run in runs[:size] if run not in counted]
         candidate_parts = [part for run in candidates for part in run.parts]
         batch = {*candidates, *candidate_parts[: 4 * limit]}
         rehearsal.count(batch, os.fsencode(typed))
         counted |= batch
-        if sum(run.is_worth_listing for run in runs[:size] if run.kind != Kind.REWRITTEN) >= limit:
+        worthy_count = sum(
+            run.is_worth_listing for run in runs[:size] if run.kind != Kind.REWRITTEN
+        )
+        if worthy_count >= limit:
             break
     runs = rank([run for run in runs if run.is_worth_listing])
     chosen = [run for run in runs if run in counted][:limit]
@@ -96,22 +100,24 @@ def suggest(accidents: list[Accident], typed: str, url: str, flags: list[str]) -
             words.append("--without-lease")
         words = [*words, "--", prefix] if prefix.startswith("-") else [prefix, *words]
         yield escape_unprintable(_describe(accident, prefix))
-        yield f"  ETCDCTL_API={accident.api[1]} etcdctl restore {' '.join(map(quote, words))}"
+        api_number = accident.api.removeprefix("v")
+        yield f"  ETCDCTL_API={api_number} etcdctl restore {' '.join(map(quote, words))}"
 
 
-def _describe(one: Accident, prefix: str) -> str:
-    count = one.key_count
-    text = f"{format_time_ms(one.first_ms)}: {count:,} {one.api} key{'s' * (count != 1)}"
-    text += f" {one.kind} at {prefix or 'the root'}"
-    if one.user:
-        text += f" by user {os.fsdecode(one.user)}"
-    if one.parts:
-        text += f" (the whole run, in {len(one.parts):,} directories)"
-    if one.kind is Kind.REWRITTEN:
+def _describe(accident: Accident, prefix: str) -> str:
+    count = accident.key_count
+    noun = "key" if count == 1 else "keys"
+    text = f"{format_time_ms(accident.first_ms)}: {count:,} {accident.api} {noun}"
+    text += f" {accident.kind} at {prefix or 'the root'}"
+    if accident.user:
+        text += f" by user {os.fsdecode(accident.user)}"
+    if accident.parts:
+        text += f" (the whole run, in {len(accident.parts):,} directories)"
+    if accident.kind is Kind.REWRITTEN:
         text += " (add --overwrite to replace their new values)"
-    is_recent = time.time_ns() // NS_PER_MS - one.last_ms <= RUN_GAP_MS
-    is_long = one.first != one.last and count > LISTED_DELETIONS_MAX
-    is_stuck = one.kubernetes and one.kubernetes.is_open and one.is_unfinished
+    is_recent = time.time_ns() // NS_PER_MS - accident.last_ms <= RUN_GAP_MS
+    is_long = accident.first != accident.last and count > LISTED_DELETIONS_MAX
+    is_stuck = accident.kubernetes and accident.kubernetes.is_open and accident.is_unfinished
     if is_stuck or (is_recent and is_long):
         text += " (this had not finished where the backup ends: stop it, and list it again)"
     return text
