@@ -22,8 +22,10 @@ class AuthDoubt:
 
     def __init__(self) -> None:
         self.was_on_at_commit = False
-        self.seems_on = False  # from the entries after a gap
-        self._steps_left: float | None = None  # before it may be on; None until entries are lost
+        #: Whether the entries after a gap suggest that authentication is on.
+        self.seems_on = False
+        # How many more entries it would take to enable authentication. None until entries are lost.
+        self._steps_left: float | None = None
 
     @property
     def may_be_on(self) -> bool:
@@ -51,13 +53,16 @@ class AuthDoubt:
         """
         if self._steps_left is not None:
             self._steps_left -= 1
-            self.seems_on = self.seems_on if is_on is None else is_on
+            if is_on is not None:
+                self.seems_on = is_on
 
 
 def count_v3_steps(users: Users) -> int:
     """Return how many entries it takes to enable v3's authentication."""
     root = users.by_name.get(ROOT)
-    return 1 + (root is None) + (root is None or ROOT not in root.roles)
+    if root is None:
+        return 3  # add the user, grant the role, and enable
+    return 1 if ROOT in root.roles else 2
 
 
 def count_v2_steps(tree: Tree) -> int:

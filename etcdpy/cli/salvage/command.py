@@ -69,7 +69,8 @@ def _run(invocation: Invocation) -> int:
         print(printable(f"Error: {error}"), file=sys.stderr)
     except OSError as error:
         print(printable(f"Error: cannot write {path}: {reason_of(error)}"), file=sys.stderr)
-    except Exception as error:  # Python's own exit code, 1, would mean that there is a file
+    except Exception as error:
+        # An uncaught exception would exit with 1, which means that a file was written.
         traceback.print_exception(error)
     return FAILED
 
@@ -109,7 +110,8 @@ def _salvage(source: Source, values: Values, path: str, *, assumes_no_auth: bool
     # bumps exceeds the time in microseconds.
     floor = 0 if base.is_complete and v2.is_complete else time.time_ns() // 1000
     revision = far_above(max(store.revision, floor))
-    if account.counts or is_shared:  # clients may have seen later indexes, and hold later tokens
+    # Clients may have seen later v2 indexes, and may hold tokens of later auth revisions.
+    if account.counts or is_shared:
         tree.index = far_above(max(tree.index, floor))
         tree.history = History()
         if store.users.is_enabled:

@@ -63,7 +63,8 @@ class Log:
         self._gaps: list[Gap] = []
         self._term = 0  # of the last entry
         self._end = UNKNOWN_END  # of the last intact frame
-        self._ends_in_zeros = False  # as nearly every log does that was not cut
+        # Nearly every log ends in unused space, unless it was truncated.
+        self._ends_in_zeros = False
         self._is_interrupted = False  # whether frames were lost since the last entry
         progress = source.report.progress("reading the log", len(source.segments), "segments")
         for path in sorted(source.segments, key=basename):
@@ -78,13 +79,17 @@ class Log:
             for gap in self._gaps
             if gap.last is not None and gap.last > index
         ]
-        return [*gaps, Gap(max(self.last_index, index) + 1, None)] if self.is_end_lost else gaps
+        if self.is_end_lost:
+            gaps.append(Gap(max(self.last_index, index) + 1, None))
+        return gaps
 
     def read_after(self, index: int, term: int = 0) -> Iterator[Entry | Gap]:
         """Yield the entries and the gaps that follow the entry with this index and term."""
         gaps = self.gaps_after(index)[::-1]
         for run in self._runs:
-            for entry in self._read_run(run) if run.last > index else ():
+            if run.last <= index:
+                continue
+            for entry in self._read_run(run):
                 # An entry of an earlier term was replaced by one that is lost.
                 if entry.index > index and entry.term >= term:
                     while gaps and gaps[-1].first <= entry.index:
@@ -102,7 +107,8 @@ class Log:
         data = self._source.read(run.path, run.offset, run.end - run.offset)
         last = 0
         for frame in frames(data, run.salt, 0, run.offset):
-            for entry in make_entries(record.decode_batch(data, frame)[1]):
+            _, encoded_entries = record.decode_batch(data, frame)
+            for entry in make_entries(encoded_entries):
                 last = entry.index
                 if last <= run.last:
                     yield entry
@@ -142,7 +148,8 @@ class Log:
                 self._is_interrupted = True
             at = following
         self._end = LogPosition(sequence, offset)
-        self._ends_in_zeros = 0 < len(data) - offset == data.count(0, offset)
+        unused_bytes = len(data) - offset
+        self._ends_in_zeros = unused_bytes > 0 and data.count(0, offset) == unused_bytes
 
     def _begin_segment(self, path: str, header: SegmentHeader) -> None:
         if self._end not in (UNKNOWN_END, header.previous[:2]):

@@ -70,7 +70,7 @@ class _FileReader:
     """One pass over a file: with its index as far as that is intact, and then without it."""
 
     def __init__(self, source: Source, number: int, state: FileState | None) -> None:
-        self.problems: dict[str, str] = {}  # the first in each part, by path
+        self.problems: dict[str, str] = {}  # the first problem of each file, by its path
         self._number = number
         self._state = state
         self._index_path = join(source.versions_path, index_name(number))
@@ -83,9 +83,9 @@ class _FileReader:
 
     def read(self) -> Iterator[Record]:
         fingerprint = zlib.crc32(self._index[: BLOCK_HEADER.size])
-        is_other = self._state is not None and fingerprint != self._state.fingerprint
+        is_other_file = self._state is not None and fingerprint != self._state.fingerprint
         for table, entries in _read_blocks(self._index):
-            if is_other and entries and not self._position:
+            if is_other_file and entries and not self._position:
                 self.problems[self._index_path] = "it is not the file that the snapshot names"
                 return
             yield from self._read_block(table, entries)
@@ -123,7 +123,8 @@ class _FileReader:
                 self._position = UNKNOWN
             yield record._replace(position=self._position)
             self._offset = record.offset + CHECKSUM_BYTES + len(record.entry)
-            self._position += self._position != UNKNOWN
+            if self._position != UNKNOWN:
+                self._position += 1
         if self._position < self._count:
             self.problems.setdefault(self._path, damaged_record(self._offset))
 
@@ -164,6 +165,7 @@ def _read_without_index(data: bytes, offset: int, serial: int) -> Iterator[Recor
         candidate = None
         for candidate, following in pairwise(chain(_candidates(data, offset), [None])):
             assert candidate is not None
+            # A serial number counts if it is close to that of the previous or the next record.
             confirmed = [
                 possible_serial
                 for at, possible_serial in enumerate(candidate.serials)

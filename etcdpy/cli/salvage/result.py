@@ -58,10 +58,11 @@ class Keys:
             if isinstance(item, bytes):
                 yield self._store.engine.load(item)
                 continue
-            # The lease of the older version may have ended.
-            key, created, modified, number, value, _ = decode_kv(self._values.read(item[0]))
+            # Use the current lease, because that of the older version may have ended.
+            older, lease = item
+            key, created, modified, number, value, _ = decode_kv(self._values.read(older))
             yield encode_kv(
-                key, value, created=created, modified=modified, version=number, lease=item[1]
+                key, value, created=created, modified=modified, version=number, lease=lease
             )
 
 

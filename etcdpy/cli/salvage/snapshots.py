@@ -97,6 +97,7 @@ class SnapshotRows:
             return 0, set()
         _, version, length, crc = FILE_HEADER.unpack_from(data)
         end = FILE_HEADER.size + length
+        # The stored and the computed checksum differ only if the header is damaged.
         seeds = {crc, header_crc(version, data[FILE_HEADER.size : end])}
         if len(seeds) > 1:
             self._report("damaged header at offset 0")

@@ -139,9 +139,11 @@ class Source:
 
     def _find_store_id(self, formats: list[Format]) -> bytes:
         """Return the ID that most files have. The format files have no checksum."""
+        # The store's ID is the third field in a segment's header, and the first in a snapshot's.
         in_log = [header[2] for header in map(self.find_header, self.segments) if header]
         headers = [self.find_header(info.path) for info in self.snapshots]
         checked = [header[0] for header in headers if header]
+        # A log whose segments agree gets only one vote.
         if len(set(in_log)) == 1:
             checked.append(in_log[0])
         else:

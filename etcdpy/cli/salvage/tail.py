@@ -97,7 +97,9 @@ class Tail:
                 run = _Run(run.first_serial, serial, run.after, version.revision)
             else:
                 is_first = record.sub_revision == 0 or serial == FIRST_SERIAL
-                run = _Run(serial, serial, version.revision - is_first, version.revision)
+                # A run that begins in the middle of a revision does not have all of it.
+                after = version.revision - 1 if is_first else version.revision
+                run = _Run(serial, serial, after, version.revision)
             self._runs.append(run)
             if version.revision > self._floor:
                 self.add(version)
@@ -132,6 +134,7 @@ def align(
 
     An entry makes at most one revision, which rules out the first entries.
     """
+    # Prefer a put to a deletion, because its value identifies the entry.
     sample = min(tail.last.values(), key=lambda version: is_tombstone(version.entry))
     version = decode_kv(values.read(sample))
     only_deletes = is_tombstone(sample.entry)

@@ -31,8 +31,8 @@ class V2Replay:
     """Call `run` once. It leaves the store in `tree`, and the doubts about it in these fields.
 
     `is_complete` is false if the state before the readable log is partly or wholly lost. `gaps` has
-    the lost entries, and `lost_after` is the v2 index before the first. `uncertain` has the keys of
-    later commands whose outcome may have depended on them.
+    the lost entries, and `lost_after` is the v2 index before the first gap. `uncertain` has the
+    keys of later commands whose outcome may have depended on the lost entries.
     """
 
     def __init__(self, source: Source, log: Log) -> None:
@@ -48,7 +48,7 @@ class V2Replay:
     def run(self, explained: Collection[Gap]) -> None:
         """`explained` are gaps that held only v3 writes. Raises: ContentError."""
         log = self._log
-        (index, term) = self._load()
+        index, term = self._load()
         if not self.is_complete:
             self.auth.lose_state()
         self.auth.observe(is_v2_on(self.tree), is_committed=True)
@@ -58,7 +58,8 @@ class V2Replay:
         for item in log.read_after(index, term):
             if isinstance(item, Gap):
                 if not any(_contains(gap, item) for gap in explained):
-                    self.lost_after = self.lost_after if self.gaps else self.tree.index
+                    if not self.gaps:
+                        self.lost_after = self.tree.index
                     self.gaps.append(item)
                     self.auth.lose_entries(item.size, count_v2_steps(self.tree))
                 continue
@@ -73,9 +74,13 @@ class V2Replay:
     def _note(self, entry: Entry, *, is_applied: bool) -> None:
         command = decode(entry.data[HEADER_BYTES:])
         if command.path.startswith(below(AUTH_ROOT)):
-            # The switch is created as "false" at each start, which fails if it exists.
+            # Only an update switches authentication. Each start also tries to create the key as
+            # "false", which fails if it exists and therefore says nothing.
             is_switch = command.path == ENABLED_KEY and command.kind == CommandKind.UPDATE
-            self.auth.count_step(command.value == b"true" if is_switch else None)
+            if is_switch:
+                self.auth.count_step(is_on=command.value == b"true")
+            else:
+                self.auth.count_step(is_on=None)
         elif command.path.startswith(below(KEYS_ROOT)):
             key = command.path.removeprefix(KEYS_ROOT)
             is_plain = command.kind in (CommandKind.SET, CommandKind.DELETE)
@@ -95,16 +100,23 @@ class V2Replay:
                         restorer.feed(row)
                 self.tree = restorer.finish()
                 return info.index, info.term
-        if all(gap.first > 1 for gap in self._log.gaps_after(0)):
+        lacks_first_entry = any(gap.first <= 1 for gap in self._log.gaps_after(0))
+        if not lacks_first_entry:
             return 0, 0
         self.is_complete = False
         self._source.report.add_problem(
             "no snapshot has the whole v2 store, and the log does not reach back to its beginning"
         )
-        trees = ((_read_part(self._source, info), info) for info in snapshots)
-        tree, best = max(trees, key=lambda pair: pair[0].usage.keys, default=(self.tree, None))
-        self.tree = tree
-        return (best.index, best.term) if best is not None and tree.usage.keys else (0, 0)
+        # Use the damaged snapshot that has the most readable keys, and of those the newest.
+        best = None
+        for info in snapshots:
+            tree = _read_part(self._source, info)
+            if best is None or tree.usage.keys > self.tree.usage.keys:
+                best = info
+                self.tree = tree
+        if best is None or not self.tree.usage.keys:
+            return 0, 0
+        return best.index, best.term
 
 
 def _contains(outer: Gap, inner: Gap) -> bool:
@@ -123,16 +135,26 @@ def _read_part(source: Source, info: SnapshotInfo) -> Tree:
     for row in SnapshotRows(source, info).read(TREE):
         if row is None:
             names = None
-        elif row[0] == rows.HEADER:
-            index = max(index, row[2])
-        elif row[0] == rows.NODE and (names is not None or row[1] == 1):
-            names = [*(names or [])[: row[1] - 1], row[2]]
-            index = max(index, _place(tree, b"/" + b"/".join(names), row[3:7]))
-        elif row[0] == rows.PLACED:
-            index = max(index, _place(tree, row[1], row[2:6]))
-        elif row[0] == rows.REMOVED:
+            continue
+        kind = row[0]
+        if kind == rows.HEADER:
+            store_index = row[2]
+            index = max(index, store_index)
+        elif kind == rows.NODE:
+            depth, name = row[1:3]
+            if names is None and depth != 1:
+                continue
+            parent_names = [] if names is None else names[: depth - 1]
+            names = [*parent_names, name]
+            path = b"/" + b"/".join(names)
+            index = max(index, _place(tree, path, fields=row[3:7]))
+        elif kind == rows.PLACED:
+            path = row[1]
+            index = max(index, _place(tree, path, fields=row[2:6]))
+        elif kind == rows.REMOVED:
+            path = row[1]
             with suppress(EtcdError):
-                tree.delete(Command(CommandKind.DELETE, 0, row[1], is_dir=True, is_recursive=True))
+                tree.delete(Command(CommandKind.DELETE, 0, path, is_dir=True, is_recursive=True))
     tree.index = max(index, tree.index)
     tree.history = History()
     return tree
@@ -142,7 +164,8 @@ def _place(tree: Tree, path: bytes, fields: SnapshotRow) -> int:
     """Add a node, other than one of the membership, and return its modified index."""
     value, modified, created, expiration_ns = fields
     if not path.startswith(below(CLUSTER_ROOT)):
-        with suppress(EtcdError):  # a directory that exists
+        # Setting a directory that already exists fails, which is harmless.
+        with suppress(EtcdError):
             is_dir = value is None
             tree.set(
                 Command(CommandKind.SET, 0, path, value or b"", is_dir, expiration_ns=expiration_ns)

@@ -139,12 +139,14 @@ class _Loader:
             base.level = V3_ENGINE
             base.revision = self._totals.revision
             base.store.compacted = self._totals.compacted
+            # The END row's only field is the number of version files.
             base.is_complete = has_state and self._end[1:] == (len(self._manifest),)
             if base.is_complete:
                 self._read_files(self._totals)
         elif len(self._end) > 2:  # the END row of the old format has more fields
             base.level = V3_ALARMS
             base.revision, base.store.compacted = self._end[1:3]
+            # The next two fields count the versions and the changes.
             base.is_complete = has_state and self._end[3:5] == tuple(self._counts.values())
         else:
             base.is_complete = False
@@ -180,6 +182,7 @@ class _Loader:
             if (totals := self._totals) is not None:
                 counts = len(store.leases), len(store.users.records())
                 return counts == (totals.leases, totals.auth_records)
+            # In the old format, the END row's last field is the number of leases.
             return self._end[5:] == (len(store.leases),) and not self._may_lack_users
         return False
 
@@ -212,6 +215,7 @@ class _Loader:
         progress = source.report.progress("reading version files", total, "versions")
         for state in self._manifest:
             path = join(source.versions_path, versions_name(state.number))
+            # There is one byte for each version: 1 if it is dead, and 0 if it is retained.
             dead = state.dead_marks()
             position = 0
             serial = 0

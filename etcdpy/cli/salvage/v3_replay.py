@@ -62,12 +62,17 @@ class V3Replay:
         self._expected: dict[bytes, bytes | None] = {}
         self._is_exact = True
         self._has_tail = False
-        self._resume_index = 0  # the tail has the writes of the entries before it
-        self._doubt_index = 0  # but it certainly has only those before this one
-        self._is_tight = self._has_tombstones = False
-        # Once the replay is inexact, its revisions are no longer the member's. Those up to `_sure`
-        # are still the same, and the member cannot have got beyond `_highest`.
-        self._sure = self._highest = 0
+        # The tail probably has the writes of all entries before `_resume_index`, and certainly
+        # those before `_doubt_index`.
+        self._resume_index = 0
+        self._doubt_index = 0
+        self._is_tight = False  # whether each lost entry made one of the tail's revisions
+        self._has_tombstones = False
+        # Once the replay is inexact, its revisions are no longer the member's. Those up to
+        # `_exact_revision` are still the same, and the member cannot have got beyond
+        # `_revision_max`.
+        self._exact_revision = 0
+        self._revision_max = 0
 
     def run(self) -> None:
         """Replay the log. Raises: ContentError for an entry of a newer release."""
@@ -178,9 +183,9 @@ class V3Replay:
             self.lost.append(Revisions(max(tail.revision, FIRST_REVISION + 1), None))
         else:
             self._resume_index = place.index
-        self._load(tail.newest, tail.revision - bool(tail.last))
-        self._sure = FIRST_REVISION
-        self._highest = tail.revision
+        self._load(tail.newest, tail.revision - 1 if tail.last else tail.revision)
+        self._exact_revision = FIRST_REVISION
+        self._revision_max = tail.revision
 
     def _use_tail(self, index: int, *, is_last: bool = False) -> None:
         """Load the revisions after the log entry at `index` from the version files."""
@@ -188,8 +193,8 @@ class V3Replay:
         floor = self.store.revision
         tail = Tail(self._source, floor)
         self._is_exact = is_last
-        self._sure = floor
-        self._highest = tail.revision
+        self._exact_revision = floor
+        self._revision_max = tail.revision
         if not tail.last:
             return
         alignment = align(tail, self._values, self._steps_after(index), tail.revision - floor)
@@ -204,7 +209,7 @@ class V3Replay:
         self._doubt_index = alignment.earliest
         if alignment.is_certain:
             self._doubt_index = alignment.index
-            self._sure = tail.revision - 1
+            self._exact_revision = tail.revision - 1
         if alignment.is_in_gap:
             tail.include_last()
         elif alignment.is_certain:
@@ -212,7 +217,7 @@ class V3Replay:
             self._is_tight = alignment.index == alignment.earliest and is_complete
             self._has_tombstones = tail.has_tombstones
             self._is_exact = is_complete and not self.lost
-        self._load(tail.newest, tail.revision - bool(tail.last))
+        self._load(tail.newest, tail.revision - 1 if tail.last else tail.revision)
 
     # Log entries
 
@@ -232,19 +237,19 @@ class V3Replay:
         self.store.alarms = Alarms()  # a lost entry may have cleared them
         if is_covered:
             return
-        first = self._sure + 1
+        first = self._exact_revision + 1
         if gap.first == 1 and not self._base.is_complete:
             # The entry that seems to follow the version files may only repeat their last write.
-            first = max(first, self._highest)
+            first = max(first, self._revision_max)
         if gap.last is not None:
-            self._highest += int(gap.size)
-        self.lost.append(Revisions(first, None if gap.last is None else self._highest))
+            self._revision_max += int(gap.size)
+        self.lost.append(Revisions(first, None if gap.last is None else self._revision_max))
 
     def _end_exactness(self) -> None:
         if self._is_exact:
             self._is_exact = False
-            self._sure = self.store.revision
-            self._highest = max(self._highest, self._sure)
+            self._exact_revision = self.store.revision
+            self._revision_max = max(self._revision_max, self._exact_revision)
 
     def _apply(self, step: Step) -> None:
         request = step.command.request
@@ -253,16 +258,21 @@ class V3Replay:
         if is_undecidable := self._is_undecidable(step):
             self._end_exactness()
         if isinstance(request, UserRequest):
-            is_on = request.action in (Action.ENABLE, Action.LOG_IN)
-            self.auth.count_step(is_on if is_on or request.action == Action.DISABLE else None)
+            if request.action in (Action.ENABLE, Action.LOG_IN):
+                self.auth.count_step(is_on=True)
+            elif request.action == Action.DISABLE:
+                self.auth.count_step(is_on=False)
+            else:
+                self.auth.count_step(is_on=None)
         if not self._is_exact and step.index >= self._doubt_index:
             writes = writes_of(request)
             is_conditional = _is_conditional(request)
             for write in writes:
                 self._note_write(write, is_conditional=is_conditional)
-            self._highest += bool(writes)
+            if writes:
+                self._revision_max += 1
             if self.lost and isinstance(request, LeaseRevoke):  # lost writes may have added keys
-                self.lost.append(Revisions(self._sure + 1, self._highest))
+                self.lost.append(Revisions(self._exact_revision + 1, self._revision_max))
         if step.index >= self._resume_index and not is_undecidable:
             self._prepare_leases(request)
             self._replayer.apply_command(step.command, step.index, step.term)
@@ -313,7 +323,8 @@ class V3Replay:
             interval = write.interval
             keys = [interval.low] if interval.is_single else []
             if not interval.is_single and not interval.is_empty:
-                keys = list(map(key_of, store.live.page(interval.low, interval.high, 1 << 62)))
+                no_limit = 1 << 62
+                keys = list(map(key_of, store.live.page(interval.low, interval.high, no_limit)))
             self._expected.update(dict.fromkeys(keys, None if is_conditional else _ABSENT))
         else:
             self._expected.update(dict.fromkeys(store.leases.keys_of(write.id)))
