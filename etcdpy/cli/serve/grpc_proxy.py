@@ -292,8 +292,9 @@ def _warn_of_unused_tls_flags(settings: Settings) -> None:
         "--tls-min-version": settings.tls_min_version != Settings().tls_min_version,
         "--tls-max-version": settings.tls_max_version,
     }
-    for flag in filter(given.get, given):
-        log.warning("%s has no effect without --cert-file and --key-file, or --auto-tls", flag)
+    for flag, value in given.items():
+        if value:
+            log.warning("%s has no effect without --cert-file and --key-file, or --auto-tls", flag)
 
 
 def _build_member_tls(settings: Settings) -> ClientTls | None:

@@ -201,7 +201,8 @@ def _setup_zap(
     """Raises: ConfigError."""
     _check_zap(names)
     files = [name for name in names if name not in STREAMS]
-    if rotation and (len(files) > 1 or (len(names) == 1 and not files)):
+    is_one_stream = len(names) == 1 and not files
+    if rotation and (len(files) > 1 or is_one_stream):
         raise ConfigError(
             "--log-outputs requires a single file path when --log-rotate-config-json is defined"
         )

@@ -74,7 +74,6 @@ def run(config: Config) -> int:
         if error.failure is not Failure.FULL or config.discovery_fallback != "proxy":
             raise
         main_log.log(NOTICE, "discovery cluster full, falling back to proxy")
-    # imported late because a member does not need it
     from etcdpy.cli.serve import v2_proxy  # noqa: PLC0415 - a member does not need it
 
     return v2_proxy.run(config)

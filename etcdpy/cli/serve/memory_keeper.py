@@ -28,7 +28,8 @@ YOUNG_COLLECTIONS_MAX: Final = 10
 #: A full collection needs growth by a quarter and by this much, which has lasted this long.
 GROWTH_BYTES_MIN: Final = 64 * 1024 * 1024
 GROWTH_S: Final = 30.0
-#: After one that freed so many objects, the next follows this much later if memory stays high.
+#: If a full collection has freed at least this many objects, and memory stays high, the next one
+#: follows after `REPEAT_S`.
 GARBAGE_COUNT_MIN: Final = 10_000
 REPEAT_S: Final = 600.0
 
@@ -65,8 +66,10 @@ class MemoryKeeper:
         self._collected_s = clock()
         self._young_count = garbage_collector.count_collections()
         self._data_peak_bytes = 0  # since the last trim
-        self._usual_bytes: int | None = None  # resident, without the data
-        self._full_due_s: float | None = None  # while memory is higher than that
+        # The usual resident memory without the data, or None until it has been measured.
+        self._usual_bytes: int | None = None
+        # When a full collection is due. It is None unless memory has grown beyond the usual size.
+        self._full_due_s: float | None = None
 
     def attach(self, server: Server | None) -> None:
         """Count the data of this member from now on."""
@@ -112,7 +115,8 @@ class MemoryKeeper:
             self._full_due_s = None
         elif self._full_due_s is None:
             self._full_due_s = now_s + GROWTH_S
-            self.trimmer.note_freed(STEP_BYTES)  # the memory may be free already
+            # Trim the heap first, because the memory may be free already.
+            self.trimmer.note_freed(STEP_BYTES)
         elif now_s < self._full_due_s:
             return
         elif not garbage_collector.has_frozen_since_full():

@@ -39,7 +39,7 @@ def _for_unknown_flag(name: str) -> str:
 def _for_argument(word: str) -> str:
     if word in _COMMANDS:
         return f"a command comes before its flags: etcdpy {word} [flags]"
-    if close := get_close_matches(word, _COMMANDS, 1, 0.75):
+    if close := get_close_matches(word, _COMMANDS, n=1, cutoff=0.75):
         return f"did you mean 'etcdpy {close[0]}'?"
     return next(text for pattern, text in _ARGUMENTS if re.search(pattern, word)).format(word)
 
@@ -50,7 +50,8 @@ def _for_value(name: str) -> str:
         return ""
     kind = row.value_type.name.replace("`", "")
     if kind == "number":
-        kind = f"a whole number{f' of {row.unit}' if row.unit else ''}, without a suffix"
+        of_unit = f" of {row.unit}" if row.unit else ""
+        kind = f"a whole number{of_unit}, without a suffix"
     elif kind == "boolean":
         kind = "true or false"
     elif kind == "duration":

@@ -90,10 +90,13 @@ def _of_urls(
 
     def reaches_default(urls: tuple[str, ...], hosts: tuple[str, ...]) -> bool:
         # Not `urlsplit`, which raises for URLs that etcd accepts, such as http://[10.0.0.1]:2379.
-        addresses = (url.rpartition("/")[2].rpartition("@")[2].rpartition(":") for url in urls)
-        return any(
-            number == port and host.strip("[]").lower() in hosts for host, _, number in addresses
-        )
+        for url in urls:
+            _, _, authority = url.rpartition("/")
+            _, _, address = authority.rpartition("@")
+            host, _, number = address.rpartition(":")
+            if number == port and host.strip("[]").lower() in hosts:
+                return True
+        return False
 
     if advertised == (default,) and not reaches_default(listened, _LOCAL_HOSTS + _WILDCARDS):
         yield (

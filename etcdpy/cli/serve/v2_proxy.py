@@ -162,10 +162,11 @@ async def _serve_until_signal(
 def _make_members(config: Config, tls: ClientTls, connections_max: int) -> Members:
     failure_wait_s = config.proxy_failure_wait_ms / _MS_PER_S
     refresh_s = config.proxy_refresh_interval_ms / _MS_PER_S
+    # A setting of 0 means no timeout.
     timeouts = Timeouts(
-        dial_timeout_s=config.proxy_dial_timeout_ms / _MS_PER_S or None,
-        write_timeout_s=config.proxy_write_timeout_ms / _MS_PER_S or None,
-        read_timeout_s=config.proxy_read_timeout_ms / _MS_PER_S or None,
+        dial_timeout_s=(config.proxy_dial_timeout_ms / _MS_PER_S) or None,
+        write_timeout_s=(config.proxy_write_timeout_ms / _MS_PER_S) or None,
+        read_timeout_s=(config.proxy_read_timeout_ms / _MS_PER_S) or None,
     )
     upstream = Upstream(tls, timeouts, connections_max)
     director = Director(failure_wait_s, refresh_s, random.Random())

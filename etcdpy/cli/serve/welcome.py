@@ -22,12 +22,13 @@ from etcdpy.tree.tree import Tree
 
 log = logging.getLogger("etcdpy.etcdmain")
 
-#: How many intervals the line waits for those about a new cluster's version.
+#: The welcome line waits up to this many intervals for the log lines about a new cluster's version.
 _INTERVALS_MAX: Final = 20
 
 
 def describe(config: Config, listeners: Sequence[Listener]) -> str:
     """Return the line for a member with these client listeners."""
+    # Prefer TCP to a Unix socket, and then cleartext to TLS.
     first = min(
         listeners, key=lambda listener: (_is_unix(listener), not listener.accepts_cleartext)
     )
@@ -48,7 +49,8 @@ def describe(config: Config, listeners: Sequence[Listener]) -> str:
         curl.append("-k" if config.auto_tls and not config.cert_file else "--cacert CA_FILE")
         if config.client_cert_auth or config.trusted_ca_file:
             curl.append("--cert CERT_FILE --key KEY_FILE")
-    if config.enable_v2 and len(curl) == 1:
+    needs_options = len(curl) > 1
+    if config.enable_v2 and not needs_options:
         login = f' -u "root:$(cat {shlex.quote(config.root_password_file)})"'
         command = first_command(url, login if config.root_password_file else "")
     else:
