@@ -52,7 +52,8 @@ def _run(invocation: Invocation) -> int:
     except (CannotCheckError, ConfigError, FatalError) as error:
         print(printable(f"Error: {error}"), file=sys.stderr)
         return DAMAGED if report.problem_count else UNCHECKED
-    except Exception as error:  # Python's own exit code, 1, would mean damage
+    except Exception as error:
+        # An uncaught exception would exit with 1, which means damage.
         traceback.print_exception(error)
         return DAMAGED if report.problem_count else UNCHECKED
     count = report.problem_count

@@ -42,7 +42,7 @@ def check_data_directory(path: str, wal_dir: str, report: Report) -> None:
     if wal_dir and not isdir(wal_dir):
         raise CannotCheckError(f"--wal-dir {wal_dir} is not a directory")
     files = SourceFiles()
-    layout = Layout(normpath(path), wal_dir and normpath(wal_dir))
+    layout = Layout(normpath(path), normpath(wal_dir) if wal_dir else "")
     with ExitStack() as stack:
         data_dir = _open(files, layout, report)
         if data_dir is not None:
@@ -137,7 +137,8 @@ def _open(files: SourceFiles, layout: Layout, report: Report) -> DataDir | None:
         return None
     for patch in data_dir.patches:
         report.add_problem(f"{patch.finding.path} is damaged; the next start repairs it")
-    is_copied = not data_dir.patches and formats != [data_dir.description] * 2
+    both_files_match = formats == [data_dir.description, data_dir.description]
+    is_copied = not data_dir.patches and not both_files_match
     if data_dir.format_version >= V3_ENGINE and is_copied:
         report.note(
             f"{join(layout.path, FORMAT_NAME)} does not match {STORE_NAME}, as when only that"

@@ -36,9 +36,8 @@ def check_etcd_directory(member: Path, wal_dir: str, report: Report) -> None:
     except SourceError as error:
         text = str(error).replace("--source-wal-dir", "--wal-dir")
         cause = error.__cause__
-        if isinstance(cause, UnknownResultError) or (
-            isinstance(cause, OSError) and cause.errno in ACCESS_ERRORS
-        ):
+        is_access_error = isinstance(cause, OSError) and cause.errno in ACCESS_ERRORS
+        if is_access_error or isinstance(cause, UnknownResultError):
             raise CannotCheckError(text) from error
         report.add_problem(text)
 

@@ -33,7 +33,8 @@ class VersionCheck:
         self._report = report
         self._newest = {state.number for state in snapshots[0].manifest} if snapshots else set()
         for position, (info, manifest) in enumerate(snapshots[:2]):
-            if position and any(self._is_removed(state) for state in manifest):
+            is_fallback = position > 0
+            if is_fallback and any(self._is_removed(state) for state in manifest):
                 # This is normal after a start that had to skip a snapshot.
                 report.note(f"{info.path} cannot serve as a fallback: its version files are gone")
                 continue
@@ -68,12 +69,15 @@ class VersionCheck:
             try:
                 for position, remains, stored in self._find_damaged(state, progress):
                     if position < len(dead) and not dead[position]:
-                        lost_count += self._report_retained(remains, stored, paths)
+                        is_lost = self._report_retained(remains, stored, paths)
+                        if is_lost:
+                            lost_count += 1
                     elif any(stored):  # a member fills in zeros for what it does not need
                         self._report.note(f"{self._describe(remains)}; harmless: it is not needed")
             except FatalError as error:
                 self._report.add_problem(str(error))
-                lost_count += number in needed
+                if number in needed:
+                    lost_count += 1
             self._versions.close()
         return lost_count
 
