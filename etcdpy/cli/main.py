@@ -88,7 +88,7 @@ member's flags, --skip-hash-check, and --bump-revision N together with --mark-co
 Example:
   etcdpy snapshot restore backup.db --data-dir restored.etcd"""
 
-#: Where in `etcdpy.cli.common` each command is defined, by its first word or its first two.
+#: Where in `etcdpy.cli` each command is defined, by its first word or its first two.
 _OFFLINE_COMMANDS = {
     "backup": "restore.list_command:COMMAND",
     "backup log": "restore.log_command:COMMAND",
@@ -138,7 +138,7 @@ def _run(arguments: Sequence[str], environ: Mapping[str, str]) -> int:
     if arguments and arguments[0] == "help":
         arguments = [*arguments[1:], "--help"]
     command = arguments[0] if arguments else ""
-    if command == "snapshot" and not {"-h", "-help", "--help"}.isdisjoint(arguments):
+    if command == "snapshot" and any(word in ("-h", "-help", "--help") for word in arguments):
         return _print_output(_SNAPSHOT_USAGE)
     if command == "gateway":
         from etcdpy.cli.serve import tcp_gateway  # noqa: PLC0415 - a member does not need it
@@ -324,7 +324,7 @@ def _find_hint(error: ConfigError, config: Config | None = None) -> str:
     from etcdpy.cli.serve.remedies import find_remedy  # noqa: PLC0415 - only after a mistake
 
     remedy = find_remedy(str(error), config)
-    return remedy and f"hint: {remedy}"
+    return f"hint: {remedy}" if remedy else ""
 
 
 def _find_reported_version(line: sources.CommandLine, environ: Mapping[str, str]) -> str:
