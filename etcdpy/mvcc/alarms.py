@@ -138,7 +138,9 @@ class Alarms:
 
     def find(self, kind: int = NO_ALARM) -> list[tuple[int, int]]:
         """Return the active alarms of one kind, sorted; `NO_ALARM` selects all kinds."""
-        return sorted(alarm for alarm in self.active if kind in (NO_ALARM, alarm[0]))
+        if kind == NO_ALARM:
+            return sorted(self.active)
+        return sorted((kind, member) for active_kind, member in self.active if active_kind == kind)
 
     def check(self, request: V3Request) -> None:
         """Raise V3Error if an active alarm forbids the request."""

@@ -48,7 +48,7 @@ _READERS: Final[Mapping[int, Callable[[bytes], V3Request]]] = {
 }
 #: The encoded `auth_revision` and `user` of a command without authentication.
 _ANONYMOUS: Final = b"\0\0"
-#: By kind: what precedes the message of such a command.
+#: The bytes that precede the message in a command without authentication, by kind.
 _HEADS: Final = {kind: varint(kind) + _ANONYMOUS for kind in _READERS}
 
 

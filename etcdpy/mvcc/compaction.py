@@ -60,12 +60,13 @@ class Sweeper:
         self._store = store
         self._goal = 0  # the floor that is being swept to, or 0 if no sweep is in progress
         self._next_key: bytes | None = None  # position in the index of tombstones
-        self._serial = 0  # of the next change to process
+        self._serial = 0  # the serial number of the next change to process
         self._kept = self._end = 0  # the changes of the goal are `[_kept, _end)`
+        # The store may have arrived with versions below this revision that were not swept yet.
         self._inherited = store.compacted
         self._measured = 0  # the last compacted revision that was measured
         self._measuring: Work[tuple[int, int]] | None = None
-        #: What the store's `dropped_bytes` will be once it is swept to that revision.
+        #: What the store's `dropped_bytes` will be once it is swept to the revision `_measured`.
         self.obsolete_bytes = 0
 
     @property
@@ -75,7 +76,7 @@ class Sweeper:
 
     @property
     def is_size_known(self) -> bool:
-        """False while the store may include unmeasured versions that its snapshot's source held."""
+        """Whether the compacted versions that came with the snapshot are swept or measured."""
         return self._inherited <= max(self._store.swept, self._measured)
 
     @property
@@ -135,8 +136,9 @@ class Sweeper:
         kept = self._kept
         for serial in range(begin, end):
             link = store.history.link_of(serial)
-            if 0 < link >> 2 < kept:
-                store.discard(link >> 2)
+            previous = link >> 2
+            if 0 < previous < kept:
+                store.discard(previous)
             if link & IS_TOMBSTONE and serial < kept:
                 store.discard(serial)
         store.history.drop(begin, min(end, kept))
@@ -167,9 +169,12 @@ def _measure(store: Store, measured: int, total_bytes: int) -> Work[tuple[int, i
     measured_end = revisions.begin(measured + 1) if measured else begin
     for serial in range(begin, revisions.begin(goal + 1)):
         link = store.history.link_of(serial)
-        is_counted = link & FOLLOWS_TOMBSTONE or (serial < measured_end and link >> 2 < begin)
-        if 0 < link >> 2 < kept and not is_counted:
-            total_bytes += _size_of(store, link >> 2)
+        previous = link >> 2
+        # A tombstone is counted at its own serial number. The earlier measurement has counted the
+        # older versions that the changes of the revision `measured` replaced.
+        is_counted = link & FOLLOWS_TOMBSTONE or (serial < measured_end and previous < begin)
+        if 0 < previous < kept and not is_counted:
+            total_bytes += _size_of(store, previous)
         if link & IS_TOMBSTONE and serial < kept:
             total_bytes += _size_of(store, serial)
         if (serial + 1 - begin) % KEYS_PER_SLICE == 0:

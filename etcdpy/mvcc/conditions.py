@@ -102,9 +102,9 @@ def _holds(store: Store, compare: Compare, revision: int, budget: WorkBudget) ->
 
 def _matches_missing_key(compare: Compare) -> bool:
     """Evaluate a comparison for a missing key: numbers are 0, and value comparisons fail."""
-    return compare.target != TARGET_VALUE and is_in_order(
-        compare.result, (compare.number < 0) - (compare.number > 0)
-    )
+    if compare.target == TARGET_VALUE:
+        return False
+    return is_in_order(compare.result, 0 - compare.number)
 
 
 def _is_met_by_stored(
@@ -126,7 +126,10 @@ def _is_met_by_unreadable(compare: Compare, error: UnreadableVersionError) -> bo
     Other members evaluate it from the value, so a guess could make them diverge.
     """
     is_equal = error.has_value(compare.operand) if compare.target == TARGET_VALUE else None
-    if is_equal is None or not (is_equal or compare.result in (EQUAL, NOT_EQUAL)):
+    if is_equal is None:
+        raise error
+    # A checksum cannot tell which of two different values is the greater one.
+    if not is_equal and compare.result not in (EQUAL, NOT_EQUAL):
         raise error
     return is_in_order(compare.result, 0 if is_equal else 1)
 
@@ -138,7 +141,8 @@ def _is_met(compare: Compare, encoded_kv: bytes) -> bool:
     if target == TARGET_VALUE:
         value = value_of(encoded_kv)
         operand = compare.operand
-        return is_in_order(compare.result, (value > operand) - (value < operand))
+        order = (value > operand) - (value < operand)  # 1, 0 or -1
+        return is_in_order(compare.result, order)
     if target == TARGET_VERSION:
         number = key_version(encoded_kv)
     elif target == TARGET_CREATE:
@@ -147,7 +151,8 @@ def _is_met(compare: Compare, encoded_kv: bytes) -> bool:
         number = mod_revision(encoded_kv)
     elif target == TARGET_LEASE:
         number = lease_of(encoded_kv)
-    return is_in_order(compare.result, (number > compare.number) - (number < compare.number))
+    order = (number > compare.number) - (number < compare.number)  # 1, 0 or -1
+    return is_in_order(compare.result, order)
 
 
 def is_in_order(result: int, order: int) -> bool:

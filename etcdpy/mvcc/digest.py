@@ -34,7 +34,8 @@ def digest_of(store: Store) -> bytes:
     for record in store.users.records():
         state.update(repr(record).encode())
     for alarm in store.alarms.rows(V3_ENGINE):
-        state.update(b" %d" * len(alarm) % alarm)
+        template = b" %d" * len(alarm)
+        state.update(template % alarm)
     return state.digest()
 
 

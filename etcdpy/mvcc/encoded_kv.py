@@ -78,6 +78,7 @@ def first_head(key: bytes, revision: int) -> bytes:
 
 def first_heads(keys: list[bytes], revision: int) -> list[bytes]:
     """Like `first_head`, in bulk."""
+    # The fields after the key are the same in all heads. An empty key has only a tag and a size.
     numbers = first_head(b"", revision)[len(KEY_VALUE_KEY) + 1 :]
     return [b"".join([KEY_VALUE_KEY, varint(len(key)), key, numbers]) for key in keys]
 
@@ -92,6 +93,7 @@ def next_head(previous: bytes, revision: int) -> tuple[bytes, int]:
     else:
         begin = _skip_varint(previous, 3)
     size = previous[begin + 1]
+    # Skip the key and three more bytes: its tag, its size and the tag of `create_revision`.
     at = begin + size + 3 if size < 0x80 else _after_key(previous) + 1
     while previous[at] >= 0x80:
         at += 1
@@ -99,6 +101,7 @@ def next_head(previous: bytes, revision: int) -> tuple[bytes, int]:
     modified = at  # the offset of the value of `mod_revision`
     while previous[at] >= 0x80:
         at += 1
+    # The version number follows the last byte of `mod_revision` and one tag.
     version, at = read_varint(previous, at + 2)
     end = len(previous)
     if at < end and previous[at] == KEY_VALUE_VALUE_BYTE:
@@ -106,6 +109,7 @@ def next_head(previous: bytes, revision: int) -> tuple[bytes, int]:
         at += size
     fields = [previous[begin:modified], varint(revision), KEY_VALUE_VERSION, varint(version + 1)]
     head = b"".join(fields)
+    # Without a lease, the version ends here. In a stub, a zero byte follows instead.
     lease = _lease_at(previous, at) if at < end and previous[at] else 0
     return head, lease
 
@@ -173,6 +177,7 @@ def mod_revision(kv: bytes) -> int:
 def create_revision(kv: bytes) -> int:
     """Return the revision that created the key. `kv` must not be a tombstone."""
     # A sort calls this for every key, so `_after_key` is written out for the usual sizes.
+    # The key's size is at offset 3 or 4, and the number follows the key and one tag.
     if kv[1] < 0x80:
         at = kv[3] + 5
     elif kv[2] < 0x80 and kv[4] < 0x80:
@@ -240,6 +245,7 @@ def read_key_metadata(kv: bytes) -> tuple[bytes, int, int, int]:
 
 def key_of(kv: bytes) -> bytes:
     """Return the key."""
+    # The key follows the outer tag, the outer size, its own tag and its own size.
     if kv[1] < 0x80:
         at = 4
     elif kv[2] < 0x80:
@@ -303,7 +309,9 @@ def _after_value(kv: bytes, at: int) -> int:
 
 def _lease_at(kv: bytes, at: int) -> int:
     """Return the optional lease field at `at`, or 0 if it is absent."""
-    lease = _read_varint(kv, at + 1) if at < len(kv) and kv[at] else 0  # a 0 ends a stub's fields
+    # In a stub, a zero byte in place of a tag marks the end of the fields.
+    lease = _read_varint(kv, at + 1) if at < len(kv) and kv[at] else 0
+    # A lease ID is an int64, so a set top bit makes it negative.
     return lease - (1 << 64) if lease >> 63 else lease
 
 

@@ -25,6 +25,7 @@ Sizes = Generator[list[tuple[int, int]] | None, None, None]
 
 _KEY: Final = struct.Struct(">qcq")  # revision, "_", sub-revision
 TOMBSTONE: Final = b"t"
+_TAG_BYTES: Final = 1
 _BUCKET_BITS: Final = 12
 
 
@@ -38,8 +39,10 @@ def hashed_entries(store: Store, revision: int, budget: WorkBudget, bumped: int 
     etcd treats that entry as a key that is never deleted.
     """
     kept = _VersionFilter(store.compacted, at=revision)
-    if not bumped and not (yield from count_keys(store, b"", None, revision, budget)):
-        kept = kept._replace(at=kept.compacted)
+    if not bumped:
+        live_count = yield from count_keys(store, b"", None, revision, budget)
+        if live_count == 0:
+            kept = kept._replace(at=kept.compacted)
     serials = FIRST_SERIAL, store.revisions.begin(revision + 1)
     yield from _find(store, kept, bumped, budget, serials)
 
@@ -66,24 +69,28 @@ def stored_sizes(
     read: those of revision `compacted`, and the older ones if that revision is not swept yet.
     """
     kept = _VersionFilter(compacted, at=compacted, has_tombstones=True)
-    unsure = store.revisions.begin(compacted) if compacted == store.swept else FIRST_SERIAL
-    newer = store.revisions.begin(compacted + 1)
+    # Only the versions with serial numbers in `[read_begin, read_end)` have to be read.
+    read_begin = store.revisions.begin(compacted) if compacted == store.swept else FIRST_SERIAL
+    read_end = store.revisions.begin(compacted + 1)
     after_bump = FIRST_SERIAL
-    if bumped and bumped < compacted and unsure > FIRST_SERIAL:
-        after_bump = yield from _first_after(store, bumped, unsure)
+    is_bump_compacted = bumped != 0 and bumped < compacted
+    if is_bump_compacted and read_begin > FIRST_SERIAL:
+        # The bump's entry belongs among the versions that are not read.
+        after_bump = yield from _first_after(store, bumped, read_begin)
         yield from _sizes(store, FIRST_SERIAL, after_bump)
         yield [(_KEY.size, 0)]
-        bumped = 0
-    yield from _sizes(store, after_bump, unsure)
-    for part in _find(store, kept, bumped, budget, (unsure, newer)):
+        bumped = 0  # the bump's entry has been yielded, so `_find` must not add it again
+    yield from _sizes(store, after_bump, read_begin)
+    for part in _find(store, kept, bumped, budget, (read_begin, read_end)):
         yield [(len(key), len(value)) for key, value in part or []]
-    yield from _sizes(store, newer, store.revisions.begin(revision + 1))
+    yield from _sizes(store, read_end, store.revisions.begin(revision + 1))
 
 
 def _sizes(store: Store, serial: int, end: int) -> Sizes:
     """Yield the sizes of the entries of all retained versions in `[serial, end)`."""
-    # A tombstone's entry lacks its revision field, which gets a byte longer at each of these.
-    longer = [store.revisions.begin(1 << bits) for bits in range(7, 63, 7)]
+    # In etcd's layout a tombstone has no revision field, so the size of that field is subtracted.
+    # The varint of the revision grows by one byte at each of these serial numbers.
+    growth_serials = [store.revisions.begin(1 << bits) for bits in range(7, 63, 7)]
     first_change = store.revisions.begin(store.first)
     while serial < end:
         run = store.engine.list_sizes(serial, end)
@@ -91,9 +98,8 @@ def _sizes(store: Store, serial: int, end: int) -> Sizes:
         for at, run_serial in enumerate(run.serials):
             size = _bare_size(run.sizes[at])
             if run_serial >= first_change and store.history.link_of(run_serial) & IS_TOMBSTONE:
-                part.append(
-                    (_KEY.size + len(TOMBSTONE), size - 2 - bisect_right(longer, run_serial))
-                )
+                revision_bytes = 1 + bisect_right(growth_serials, run_serial)
+                part.append((_KEY.size + len(TOMBSTONE), size - _TAG_BYTES - revision_bytes))
             else:
                 part.append((_KEY.size, size))
         yield part
@@ -103,13 +109,19 @@ def _sizes(store: Store, serial: int, end: int) -> Sizes:
 def _bare_size(size: int) -> int:
     """Return the size of a version without its tag and length."""
     length_bytes = 1
-    while size - 1 - length_bytes >= 1 << 7 * length_bytes:
+    bare_size = size - _TAG_BYTES - length_bytes
+    # Each byte of the length holds 7 bits. Assume one more byte until the bare size fits.
+    while bare_size >= 1 << (7 * length_bytes):
         length_bytes += 1
-    return size - 1 - length_bytes
+        bare_size -= 1
+    return bare_size
 
 
 def _first_after(store: Store, revision: int, end: int) -> Work[int]:
-    """Return a serial number up to `end` that separates the versions written after `revision`."""
+    """Return the serial number at which the versions written after `revision` begin.
+
+    This is a binary search among the retained versions before `end`. The result is at most `end`.
+    """
     low, high = FIRST_SERIAL, end
     while low < high:
         middle = (low + high) // 2
@@ -146,7 +158,7 @@ class _SerialSet:
 
     def __init__(self) -> None:
         self._buckets: dict[int, array[int]] = {}
-        self._number = -1  # of the bucket that `_bucket` holds
+        self._number = -1  # the number of the bucket whose contents are in `_bucket`
         self._bucket: set[int] = set()
 
     def add_all(self, serials: list[int]) -> None:
@@ -171,7 +183,8 @@ def _find_replaced(
 ) -> Work[_SerialSet]:
     """Return the retained versions in a range of serial numbers that are replaced at `revision`.
 
-    A sweep frees a link only after it has discarded the version that the link points to.
+    The links of later versions reveal them. None is missed, because a sweep frees a link only after
+    it has discarded the version that the link points to.
     """
     replaced = _SerialSet()
     low, high = serials
@@ -192,24 +205,25 @@ def _find(
 ) -> Pairs:
     """Yield the entries of the selected versions in a range of serial numbers, in order."""
     serial, end = serials
-    newer = store.revisions.begin(kept.compacted + 1)
-    replaced = yield from _find_replaced(store, kept.at, (serial, newer), budget)
+    compacted_end = store.revisions.begin(kept.compacted + 1)
+    replaced = yield from _find_replaced(store, kept.at, (serial, compacted_end), budget)
     while serial < end:
         run = yield from fetch_run(store, serial, end)  # at most a slice
         versions = run.versions
         sub_revisions = run.sub_revisions
-        if serial < newer:
+        if serial < compacted_end:
             selected = [
                 at
                 for at, run_serial in enumerate(run.serials)
-                if run_serial >= newer or _is_selected(kept, versions[at], replaced.has(run_serial))
+                if run_serial >= compacted_end
+                or _is_selected(kept, versions[at], replaced.has(run_serial))
             ]
             versions = [versions[at] for at in selected]
             sub_revisions = [sub_revisions[at] for at in selected]
         part = list(map(_entry, versions, sub_revisions))
         if bumped and versions and mod_revision(versions[-1]) > bumped:
             part.insert(bisect_right(versions, bumped, key=mod_revision), _bump_entry(bumped))
-            bumped = 0
+            bumped = 0  # from here on, no bump entry is left to insert
         yield part
         serial = run.next_serial
     yield [_bump_entry(bumped)] if bumped else []
@@ -230,9 +244,11 @@ def _bump_entry(revision: int) -> tuple[bytes, bytes]:
 def _entry(version: bytes, sub_revision: int) -> tuple[bytes, bytes]:
     """Return the key and value of a version's entry in etcd's database."""
     # HashKV calls this for every version, so the fields are read in one pass and without calls.
+    # `begin` is the offset of the key's tag, which follows the outer tag and the outer size.
     begin = 2
     while version[begin - 1] >= 0x80:
         begin += 1
+    # The key's size follows its tag, and mostly has one byte.
     key_bytes = version[begin + 1]
     at = begin + 2
     if key_bytes >= 0x80:
@@ -242,7 +258,7 @@ def _entry(version: bytes, sub_revision: int) -> tuple[bytes, bytes]:
         return _KEY.pack(mod_revision(version), b"_", sub_revision) + TOMBSTONE, version[begin:at]
     while version[at + 1] >= 0x80:
         at += 1
-    at += 3
+    at += 3  # past the last byte of `create_revision` and the tag of `mod_revision`
     revision = version[at] & 0x7F
     shift = 7
     while version[at] >= 0x80:

@@ -102,7 +102,7 @@ def load_some(
     engine = store.engine
     at = begin
     cost = 0
-    missing = -1
+    missing = -1  # the index of the first entry that waits for the disk, or -1 if none does
     end = min(len(entries), begin + keys_max * _SKIPPED_PER_KEY)
     may_evict = may_evict and len(entries) <= _EVICTING_COUNT_MAX
     while at < end and cost < keys_max:
@@ -145,6 +145,7 @@ def count_keys(
     while next_key is not None:
         count, next_key = store.count_page(next_key, high, revision, budget.keys_per_slice)
         total += count
-        if budget.spend(store.history.take_cost() if next_key is None else budget.keys_per_slice):
+        cost = store.history.take_cost() if next_key is None else budget.keys_per_slice
+        if budget.spend(cost):
             yield
     return total

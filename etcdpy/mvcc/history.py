@@ -40,9 +40,13 @@ class History:
         previous = link >> 2
         if previous and previous >> _BITS == serial >> _BITS:
             outer = block[previous & _MASK] >> _OUTER_SHIFT
-            block[serial & _MASK] = outer << _OUTER_SHIFT | (serial - previous) << 2 | link & 3
+            distance = serial - previous
+            block[serial & _MASK] = (outer << _OUTER_SHIFT) | (distance << 2) | (link & 3)
         else:
-            block[serial & _MASK] = (link >> 1) << _OUTER_SHIFT | link & 3
+            outer = (
+                link >> 1
+            )  # without its lowest flag, a link is a pointer to the previous version
+            block[serial & _MASK] = (outer << _OUTER_SHIFT) | (link & 3)
 
     def add_all(self, serial: int, links: list[int]) -> None:
         """Like `add`, for consecutive serial numbers from `serial` on."""
@@ -51,9 +55,10 @@ class History:
             at = serial & _MASK
             some = links[: BLOCK_VERSIONS - at]
             links = links[BLOCK_VERSIONS - at :]
-            if max(some) >> 2 >> _BITS < number:  # all point out of the block
+            newest_previous = max(some) >> 2
+            if (newest_previous >> _BITS) < number:  # all links point out of the block
                 block = self._blocks.get(number) or self._new_block(number)
-                words = [(link >> 1) << _OUTER_SHIFT | link & 3 for link in some]
+                words = [((link >> 1) << _OUTER_SHIFT) | (link & 3) for link in some]
                 block[at : at + len(some)] = array("q", words)
             else:
                 for offset, link in enumerate(some):
@@ -75,6 +80,7 @@ class History:
         count = min(end - begin, BLOCK_VERSIONS - at)
         if block is None:
             return [0] * count
+        # This computes `previous` as `link_of` does, without a call for each version.
         return [
             serial - distance if (distance := word >> 2 & _MASK) else word >> (_OUTER_SHIFT + 1)
             for serial, word in enumerate(block[at : at + count], begin)
@@ -83,9 +89,9 @@ class History:
     def link_of(self, serial: int) -> int:
         """Return the link of a version."""
         word = self._word(serial)
-        distance = word >> 2 & _MASK
+        distance = (word >> 2) & _MASK
         previous = serial - distance if distance else word >> (_OUTER_SHIFT + 1)
-        return previous << 2 | word & 3
+        return (previous << 2) | (word & 3)
 
     def find(self, serial: int, limit: int) -> int:
         """Follow the links from a version at or after the serial number `limit` to one before it.
@@ -96,9 +102,11 @@ class History:
             self.step_count += 1
             word = self._word(serial)
             pointer = word >> _OUTER_SHIFT
-            distance = word >> 2 & _MASK
-            if distance and pointer >> 1 < limit:
-                pointer = (serial - distance) << 1 | word >> 1 & 1
+            distance = (word >> 2) & _MASK
+            # Leaving the block would pass `limit` and could skip the result, so follow one link.
+            if distance and (pointer >> 1) < limit:
+                is_tombstone = (word >> 1) & 1
+                pointer = ((serial - distance) << 1) | is_tombstone
             serial = pointer >> 1
             if serial < limit:
                 return 0 if pointer & 1 else serial

@@ -19,7 +19,7 @@ _PART_KEYS: Final = 128
 _SKIPPED_PER_KEY: Final = 16
 #: Fewer new keys than this are inserted into a part faster one by one than by merging.
 _MERGED_KEYS_MIN: Final = 24
-#: Selects one of the hints, which take a byte each.
+#: These bits of a key's hash select its slot in `KeyIndex._hints`. A slot takes one byte.
 _HINT_MASK: Final = 0xFFFF
 
 
@@ -288,9 +288,8 @@ class KeyIndex:
         cost_max = keys_max * _SKIPPED_PER_KEY
         first = bisect_left(self._last_keys, low)
         count = len(self._parts)
-        for part_index in range(
-            first, count if high is None else bisect_left(self._last_keys, high)
-        ):
+        last = count if high is None else bisect_left(self._last_keys, high)
+        for part_index in range(first, last):
             is_changed = self._newest[part_index] >= limit
             cost += len(self._parts[part_index]) * _SKIPPED_PER_KEY // 2 if is_changed else 1
             if cost >= cost_max:
@@ -320,7 +319,8 @@ def _index_in(part: list[bytes], key: bytes) -> int:
     while low < high:
         middle = (low + high) >> 1
         entry = part[middle]
-        if entry[1] < 0x80:  # the entry is short, and so is its key
+        # The key's size is at offset 3 if the entry's size has one byte, and at 4 if it has two.
+        if entry[1] < 0x80:
             other = entry[4 : 4 + entry[3]]
         elif entry[2] < 0x80 and entry[4] < 0x80:
             other = entry[5 : 5 + entry[4]]

@@ -25,9 +25,12 @@ def maybe_transact(store: Store, write: SingleKeyTxn, is_awaited: bool) -> Resul
     operation = write.operation
     key = operation.key
     if isinstance(operation, PutRequest):
-        try:  # before the lookup, whose position a check that reads another key would lose
+        # Check before `find`: the check may search the index too, which would move the position
+        # that `put_found` relies on.
+        try:
             check_put(store, operation)
-        except V3Error:  # it counts only if the comparison holds, which the general path decides
+        except V3Error:
+            # The error matters only if the comparison holds. The general path decides that.
             return None
     entry = store.live.find(key)
     number = 0
@@ -39,7 +42,9 @@ def maybe_transact(store: Store, write: SingleKeyTxn, is_awaited: bool) -> Resul
         else:
             number = create_revision(entry) if write.target == TARGET_CREATE else key_version(entry)
     order = number - write.number
-    if order if write.result == EQUAL else not is_in_order(write.result, order):
+    # Nearly all comparisons are for equality, which is tested here without a call.
+    has_failed = order != 0 if write.result == EQUAL else not is_in_order(write.result, order)
+    if has_failed:
         if write.has_get and is_awaited:
             return _maybe_get(store, entry)
         store.range_count += 1

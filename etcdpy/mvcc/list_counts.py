@@ -30,4 +30,5 @@ class ListCounts:
         if len(low) + len(high or b"") <= KEY_BYTES_MAX:
             self._counts[low, high, revision] = count
             if len(self._counts) > COUNTS_MAX:
-                del self._counts[next(iter(self._counts))]
+                oldest = next(iter(self._counts))
+                del self._counts[oldest]

@@ -40,7 +40,8 @@ from etcdpy.pb.txn import TxnRequest
 NUMBER: Final = 2
 #: Limit on the operations of a logged transaction. The limit for clients is a separate setting.
 _OPERATIONS_MAX: Final = 1 << 31
-#: A restart is enough if only a watcher needed the value.
+#: The advice when an entry needs an unreadable value. It suggests a restart first: that ends all
+#: watches, so the entry can then be applied if only a watcher needed the value.
 _REMEDY: Final = (
     "if a restart stops here again, check your backup and save what is readable (etcdpy salvage DIR"
     " FILE); then, if the others have a quorum, remove this member and add it again with an empty"
@@ -92,13 +93,14 @@ class KVStateMachine:
         self.on_lease_expired: Callable[[LeaseRevoke, Result], None] | None = None
         #: Called after the compacted revision has changed.
         self.on_compacted: Callable[[], None] | None = None
-        self._compacted = self.store.compacted  # as last reported
+        self._compacted = self.store.compacted  # its value when `on_compacted` was last due
         self.metrics = Metrics()
         self._budget = WorkBudget(slice_keys)
         self._work: Work[Result] | None = None  # the unfinished command
-        self._values: ResponseValues | None = None  # of its response
+        self._values: ResponseValues | None = None  # the state of that command's response
         self._checking: Work[None] | None = None  # the unfinished permission check before a command
-        self._result: Result | None = None  # of a command whose events still wait for the disk
+        # The result of a finished command is kept here while its events wait for the disk.
+        self._result: Result | None = None
 
     def decode(self, data: bytes, /) -> Command:
         return commands.decode(data)
@@ -136,7 +138,8 @@ class KVStateMachine:
             if result is None:
                 return UNFINISHED
         hub = self.hub
-        if hub.is_watched and store.next_revision != store.revision and not hub.end_revision(store):
+        has_events = hub.is_watched and store.next_revision != store.revision
+        if has_events and not hub.end_revision(store):
             self._result = result
             return UNFINISHED
         self._result = None
@@ -160,7 +163,8 @@ class KVStateMachine:
                 return None
             if store.alarms.active:
                 store.alarms.check(command.request)
-            if isinstance(request, PutRequest) and not request.has_options:  # never has to wait
+            # A plain put needs no old value, so it never has to wait for the disk.
+            if isinstance(request, PutRequest) and not request.has_options:
                 check_put(store, request)
                 store.put(request.key, request.value, request.lease)
                 return PutResult(store.next_revision, None)
@@ -177,11 +181,14 @@ class KVStateMachine:
         checking, self._checking = self._checking, None
         if checking is None:
             checking = authorize(self.store, command, self._budget)
-        if checking is not None:
-            for _ in checking:
-                self._checking = checking
-                return False
-        return True
+        if checking is None:
+            return True
+        try:
+            next(checking)
+        except StopIteration:
+            return True
+        self._checking = checking
+        return False
 
     def _step(self, request: V3Request, position: EntryPosition) -> Result | None:
         """Run one step of a long command; return its result, or None if it is not finished."""
@@ -192,6 +199,7 @@ class KVStateMachine:
         except StopIteration as done:
             self._work = None
             result: Result = done.value
+            # Only the leader's revocation of an expired lease has a term. A client's has none.
             if self.on_lease_expired and isinstance(request, LeaseRevoke) and request.term:
                 self.on_lease_expired(request, result)
             return result
@@ -203,7 +211,9 @@ class KVStateMachine:
     def _begin(self, request: V3Request, position: EntryPosition) -> Work[Result]:
         if isinstance(request, PutRequest):
             check_put(self.store, request)
-        values = self._values = ResponseValues(self.store.revision) if position.is_awaited else None
+        # Only the member that responds to the client needs the values of the response.
+        values = ResponseValues(self.store.revision) if position.is_awaited else None
+        self._values = values
         if isinstance(request, DeleteRangeRequest):
             count_writes(self.store, [request], position.is_awaited)
             return delete_range(self.store, request, self._budget, values)

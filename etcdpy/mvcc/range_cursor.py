@@ -133,7 +133,10 @@ class RangeCursor:
         entries = self._entries
         keys_max = PART_BYTES // BYTES_PER_KEY
         count, _, _ = load_some(store, entries, 0, keys_max, not request.keys_only)
-        self._part += map(metadata_of, entries[:count]) if request.keys_only else entries[:count]
+        if request.keys_only:
+            self._part += map(metadata_of, entries[:count])
+        else:
+            self._part += entries[:count]
         del entries[:count]
 
     def _reread(self, store: Store) -> None:

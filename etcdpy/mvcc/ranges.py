@@ -68,7 +68,8 @@ def read_range(
         selection.set_count(key_count)
     while low is not None and not (selection.may_end_early and selection.is_complete):
         page = store.page(low, interval.high, revision, budget.keys_per_slice)
-        if selection.needs_metadata and revision != store.next_revision:  # it may have references
+        # A page at an older revision may have references, whose fields cannot be read.
+        if selection.needs_metadata and revision != store.next_revision:
             yield from load_metadata(store, page.kvs, budget)
         selection.take(page.kvs)
         low = page.next_key
@@ -129,6 +130,7 @@ class Selection:
         # Collect one more than the limit to detect that there are more. With sort order NONE, etcd
         # applies the limit before it sorts by the target, and so does this code.
         is_limited_first = not self.is_sorted or (order == SORT_NONE and self._filter is None)
+        # A `_limit` of 0 means that all entries are collected.
         self._limit = request.limit + 1 if request.limit > 0 and is_limited_first else 0
         #: Whether the scan may skip keys. If so, `set_count` must precede it.
         self.may_end_early = request.count_only or self._limit > 0
@@ -168,7 +170,7 @@ class Selection:
         if self._request.sort_target == BY_VALUE:
             stubs = self._kvs[:] if keeps_stubs else []
             yield from load_values(store, self._kvs, budget)
-            stub_of: dict[int, bytes] = {}  # by the `id` of its version
+            stub_of: dict[int, bytes] = {}  # maps the `id` of each loaded version to its stub
             for at, stub in enumerate(stubs):
                 stub_of[id(self._kvs[at])] = stub
                 if budget.spend(1):

@@ -16,7 +16,8 @@ from etcdpy.pb.txn import TxnRequest
 
 #: The memory for each selected key: its places in the selection, a sort and the response.
 ENTRY_BYTES: Final = 24
-#: The same for a key of typical length whose entry is a copy: without its value, or an old one.
+#: The memory for a selected key of typical length whose entry has to be copied. That happens for
+#: `keys_only` and at an old revision.
 _COPY_BYTES: Final = 160
 #: The size of a value is unknown before it is selected, so assume the default limit of a request.
 _VALUE_BYTES: Final = 2 * 1024 * 1024

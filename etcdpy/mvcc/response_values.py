@@ -1,7 +1,7 @@
 """Decides which values of a write's response are loaded while the write is applied.
 
-Only a few are, which spares a short response any further work. The others stay stubs, to be loaded
-as the client reads, so that unread responses take little memory and a long one delays no write.
+The values of a short response are loaded at once, which spares it any further work. Those of a long
+one stay stubs until the client reads them, so that it takes little memory and delays no write.
 """
 
 from typing import Final
@@ -36,7 +36,7 @@ class ResponseValues:
         return self._left_bytes < 0
 
     def add(self, entries: list[bytes]) -> bool:
-        """Count entries; return whether to `load` them: they have stubs, and are still few."""
+        """Count the entries towards the limit. Return True if they fit and have stubs to `load`."""
         has_stubs = False
         for entry in entries:
             self._left_bytes -= size_of(entry)

@@ -47,10 +47,10 @@ class Revisions:
             # The revisions of a stretch have one change each, except for its last one.
             last = self.last if is_last else revisions[at + 1] - 1
             shift = revisions[at] - serials[at]
-            change_revisions += range(
-                begin + len(change_revisions) + shift, min(stop + shift, last)
-            )
-            change_revisions += [last] * (stop - begin - len(change_revisions))
+            next_serial = begin + len(change_revisions)
+            change_revisions += range(next_serial + shift, min(stop + shift, last))
+            next_serial = begin + len(change_revisions)
+            change_revisions += [last] * (stop - next_serial)
         return change_revisions
 
     def drop_before(self, revision: int) -> None:

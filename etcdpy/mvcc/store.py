@@ -107,19 +107,20 @@ class Store:
         self.revision = revision
         self.next_revision = revision
         self.put_count = self.delete_count = self.range_count = self.txn_count = 0  # see `counting`
-        self.checksum: int | None = None  # of the versions written since its owner set it to 0
+        # The CRC-32 of the versions written since the owner set this to 0. None turns it off.
+        self.checksum: int | None = None
         self.compacted = NOT_COMPACTED
         self.swept = revision  # the versions that were replaced up to this revision are discarded
-        # set once a snapshot has replaced this store, which then stays unchanged
+        # This is set once a snapshot has replaced this store, which then stays unchanged.
         self.is_replaced = False
         self.marker: object = None  # for the store's owner, to notice when the store is freed
-        # set if an unexpected error interrupted a write; the index must not be read afterwards
+        # This is set if an unexpected error interrupted a write. The index must not be read then.
         self.is_torn = False
         self.leases = Leases()
         self.users = Users()
         self.alarms = Alarms()
         self.written_bytes = 0  # total size of all versions ever committed
-        self.dropped_bytes = 0  # and of those discarded since
+        self.dropped_bytes = 0  # total size of all versions ever discarded
         self._begun_bytes = 0  # size of the uncommitted versions
         self.history = History()
         self.revisions = Revisions(revision + 1, self.engine.queue.end)
@@ -228,7 +229,8 @@ class Store:
         count = self.live.count(low, end) - len(changed)
         steps_max = self.history.step_count + keys_max * STEPS_PER_KEY
         for serial in changed + self.tombstones.changed(low, end, limit):
-            if self.history.step_count >= steps_max:  # only a page can end at any key
+            if self.history.step_count >= steps_max:
+                # The count has become too costly, and cannot stop halfway. A page can.
                 page = self.page(low, high, revision, keys_max)
                 return len(page.kvs), page.next_key
             if self.history.find(serial, limit):
@@ -284,7 +286,8 @@ class Store:
             tail = lease_field(lease)
             self.leases.attach(lease, key)
         entry = version = assemble(head, value, tail)
-        if len(version) > INLINE_BYTES_MAX and value:  # `entry_of` would parse the version again
+        # This does what `entry_of` does, without parsing the version again.
+        if len(version) > INLINE_BYTES_MAX and value:
             entry = new_stub(head + tail, len(version), self.engine.queue.end)
         self._insert(key, previous, version, entry)
         self.put_count += 1
@@ -328,7 +331,7 @@ class Store:
         else:
             self.live.add_found(key, entry, serial)
             if self.tombstones.find(key) is not None:
-                link = self.tombstones.found_serial() << 2 | FOLLOWS_TOMBSTONE
+                link = (self.tombstones.found_serial() << 2) | FOLLOWS_TOMBSTONE
                 self.tombstones.remove(key)
         self._append(version, entry, serial, link, previous)
 
@@ -345,7 +348,7 @@ class Store:
             link |= self.live.found_serial() << 2
             self.live.remove(key)
         elif self.tombstones.find(key) is not None:
-            link |= self.tombstones.found_serial() << 2 | FOLLOWS_TOMBSTONE
+            link |= (self.tombstones.found_serial() << 2) | FOLLOWS_TOMBSTONE
         tombstone = new_tombstone(key, self.revision + 1)
         self._append(tombstone, tombstone, serial, link, previous)
         self.tombstones.put(key, tombstone, serial)
@@ -360,7 +363,7 @@ class Store:
             if self.leases:
                 for entry in select_maybe_leased(page):
                     self._detach(key_of(entry), entry)
-            links = [serial << 2 | IS_TOMBSTONE for serial in self.live.serials(low, len(page))]
+            links = [(serial << 2) | IS_TOMBSTONE for serial in self.live.serials(low, len(page))]
             self.history.add_all(first_serial, links)
             self._append_all(tombstones, tombstones, links, page)
             self.tombstones.add_all(tombstones, first_serial)
@@ -379,7 +382,8 @@ class Store:
         self.writes.append(version)
         self.replaced.append(previous)
         self._begun_bytes += len(version) + VERSION_BYTES
-        self.engine.append(version, serial - self.revisions.end, link, entry)
+        sub_revision = serial - self.revisions.end
+        self.engine.append(version, sub_revision, link, entry)
 
     def _append_all(
         self,
@@ -445,4 +449,5 @@ class Store:
 
 def _page(kvs: list[bytes], scanned: list[bytes], keys_max: int) -> Page:
     """Build a page. There may be a next page if the scan reached `keys_max` keys."""
-    return Page(kvs, key_of(scanned[-1]) + b"\0" if len(scanned) == keys_max else None)
+    next_key = key_of(scanned[-1]) + b"\0" if len(scanned) == keys_max else None
+    return Page(kvs, next_key)

@@ -67,9 +67,8 @@ def check_put(store: Store, request: PutRequest) -> None:
     """Raise V3Error if a put needs a lease or a key that does not exist, checked in that order."""
     if request.lease and store.leases.find(request.lease) is None:
         raise V3Error(LEASE_NOT_FOUND)
-    if (request.ignore_value or request.ignore_lease) and (
-        store.find_entry(request.key, store.revision) is None
-    ):
+    needs_key = request.ignore_value or request.ignore_lease
+    if needs_key and store.find_entry(request.key, store.revision) is None:
         raise V3Error(KEY_NOT_FOUND)
 
 
@@ -162,7 +161,8 @@ def _perform(
         responses += [plain_result] * done_count
         operations = operations[done_count:]
     for operation in operations:
-        if isinstance(operation, PutRequest) and not operation.has_options:  # saves a generator
+        # A plain put is executed here, which saves creating the generator of `put`.
+        if isinstance(operation, PutRequest) and not operation.has_options:
             previous = store.put(operation.key, operation.value, operation.lease)
             responses.append(plain_result)
             if budget.spend(_cost_of_put(previous)):

@@ -75,10 +75,10 @@ def _check_intervals(
         if isinstance(access, Lease):
             if access.covered_by is not permissions.writable:
                 leases[access.id] = access
-        elif not (permissions.writable if access.is_write else permissions.readable).cover(
-            access.interval
-        ):
-            raise V3Error(PERMISSION_DENIED)
+        else:
+            allowed = permissions.writable if access.is_write else permissions.readable
+            if not allowed.cover(access.interval):
+                raise V3Error(PERMISSION_DENIED)
     return list(leases.values())
 
 
@@ -114,7 +114,7 @@ def _accesses_of(store: Store, request: V3Request | None) -> Iterator[Access | L
             yield Access(compare.interval, False)
         for operation in (*request.success, *request.failure):
             yield from _accesses_of(store, operation)
-    # a request that has a term comes from the leader, which is expiring the lease
+    # A revocation with a term needs no permission: it is the leader's, for an expired lease.
     elif isinstance(request, LeaseRevoke) and not request.term:
         yield from _lease_with_keys(store, request.id)
 

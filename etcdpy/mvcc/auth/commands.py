@@ -117,7 +117,7 @@ def _add_user(users: Users, request: UserRequest, index: int) -> bool:
 
 def _delete_user(users: Users, request: UserRequest, _index: int) -> bool:
     _require(not users.is_enabled or request.user != ROOT, INVALID_AUTH_MANAGEMENT)
-    _user(users, request.user)
+    _user(users, request.user)  # raises if the user does not exist
     del users.by_name[request.user]
     return True
 
@@ -132,7 +132,7 @@ def _set_password(users: Users, request: UserRequest, index: int) -> bool:
 def _grant_role(users: Users, request: UserRequest, _index: int) -> bool:
     user = _user(users, request.user)
     if request.role != ROOT:
-        _role(users, request.role)
+        _role(users, request.role)  # raises if the role does not exist
     if request.role in user.roles:
         return False
     insort(user.roles, request.role)
@@ -140,8 +140,8 @@ def _grant_role(users: Users, request: UserRequest, _index: int) -> bool:
 
 
 def _revoke_role(users: Users, request: UserRequest, _index: int) -> bool:
-    is_roots = request.user == request.role == ROOT
-    _require(not users.is_enabled or not is_roots, INVALID_AUTH_MANAGEMENT)
+    demotes_root = request.user == ROOT and request.role == ROOT
+    _require(not (users.is_enabled and demotes_root), INVALID_AUTH_MANAGEMENT)
     user = _user(users, request.user)
     _require(request.role in user.roles, ROLE_NOT_GRANTED)
     user.roles.remove(request.role)
@@ -157,7 +157,7 @@ def _add_role(users: Users, request: UserRequest, _index: int) -> bool:
 
 def _delete_role(users: Users, request: UserRequest, _index: int) -> bool:
     _require(not users.is_enabled or request.role != ROOT, INVALID_AUTH_MANAGEMENT)
-    _role(users, request.role)
+    _role(users, request.role)  # raises if the role does not exist
     del users.roles[request.role]
     for user in users.by_name.values():
         if request.role in user.roles:

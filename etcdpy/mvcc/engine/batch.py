@@ -31,7 +31,7 @@ BLOCK_HEADER: Final = struct.Struct("<IIII")
 _read_checksum: Final = struct.Struct("<I").unpack_from
 _write_checksum: Final = struct.Struct("<I").pack
 
-#: Takes the initial value and the data.
+#: A function that returns a CRC, given its initial value and the data.
 Checksum = Callable[[int, bytes], int]
 
 
@@ -127,11 +127,14 @@ def decode_records(
     `sizes` and `dead` describe all the versions, and `serials` the retained ones. One call splits
     all records, which is faster than a loop over `decode_record`.
     """
+    # The layout skips each dead record, and yields a checksum and a version for each other one.
     pattern = "".join(["4x%dx" if is_dead else "I%ds" for is_dead in dead])
     layout = struct.Struct("<" + pattern % tuple(sizes))
     if layout.size != len(data):
         return None
     fields = layout.unpack(data)
     versions = list(fields[1::2])
+    stored_checksums = fields[::2]
     initials = [serial & 0xFFFFFFFF for serial in serials]
-    return versions if tuple(map(checksum, initials, versions)) == fields[::2] else None
+    is_intact = tuple(map(checksum, initials, versions)) == stored_checksums
+    return versions if is_intact else None

@@ -43,14 +43,16 @@ class ValueCache:
     def add(self, serial: int, version: bytes, may_evict: bool = True) -> None:
         """Cache a version that is not cached yet, if it fits or `may_evict` allows making room."""
         size = len(version) + _ITEM_BYTES
-        if size > (self.max_bytes if may_evict else self.max_bytes - self.size_bytes):
+        room_bytes = self.max_bytes if may_evict else self.max_bytes - self.size_bytes
+        if size > room_bytes:
             return
         self.size_bytes += size
         while self.size_bytes > self.max_bytes:
             self._next_victim = (self._next_victim + 1) % _SHARDS
             shard = self._shards[self._next_victim]
             if shard:
-                self.size_bytes -= len(shard.popitem(False)[1]) + _ITEM_BYTES
+                _, evicted = shard.popitem(False)  # the least recently used one
+                self.size_bytes -= len(evicted) + _ITEM_BYTES
         self._shards[serial % _SHARDS][serial] = version
 
     def discard(self, serial: int) -> None:

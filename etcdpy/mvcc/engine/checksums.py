@@ -15,14 +15,15 @@ def undo_flip(data: bytes, checksum: int) -> bytes | None:
     data whose result is checked in another way too.
     """
     difference = zlib.crc32(data) ^ checksum
-    if difference & (difference - 1) == 0:
+    if difference.bit_count() <= 1:  # the data is intact
         return data
-    effect = 1  # of a flip on the checksum, from the last bit backwards
+    # `effect` is how flipping one bit of the data changes the checksum. Try the last bit first.
+    effect = 1
     for bit in range(8 * len(data) - 1, -1, -1):
-        effect = effect >> 1 ^ (_CRC32_POLYNOMIAL if effect & 1 else 0)
+        effect = (effect >> 1) ^ (_CRC32_POLYNOMIAL if effect & 1 else 0)
         if effect == difference:
             corrected = bytearray(data)
-            corrected[bit // 8] ^= 1 << bit % 8
+            corrected[bit // 8] ^= 1 << (bit % 8)
             return bytes(corrected)
     return None
 
@@ -33,12 +34,13 @@ class Inverse:
     def __init__(self, function: Callable[[int], int]) -> None:
         # A CRC is linear, so Gaussian elimination finds the input that flips each output bit.
         origin = function(0)
-        rows = [(function(1 << bit) ^ origin) | 1 << (_BITS + bit) for bit in range(_BITS)]
+        # A row has an input in its upper half, and the output bits that it flips in its lower half.
+        rows = [(function(1 << bit) ^ origin) | (1 << (_BITS + bit)) for bit in range(_BITS)]
         for bit in range(_BITS):
-            pivot = next(at for at in range(bit, _BITS) if rows[at] >> bit & 1)
+            pivot = next(at for at in range(bit, _BITS) if (rows[at] >> bit) & 1)
             rows[bit], rows[pivot] = rows[pivot], rows[bit]
             for at in range(_BITS):
-                if at != bit and rows[at] >> bit & 1:
+                if at != bit and (rows[at] >> bit) & 1:
                     rows[at] ^= rows[bit]
         self._inputs = [row >> _BITS for row in rows]
 
@@ -46,6 +48,6 @@ class Inverse:
         """Return the input whose result differs from that of 0 in the bits of `difference`."""
         result = 0
         for bit in range(_BITS):
-            if difference >> bit & 1:
+            if (difference >> bit) & 1:
                 result ^= self._inputs[bit]
         return result

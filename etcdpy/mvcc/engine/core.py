@@ -29,11 +29,12 @@ class Engine:
 
     def __init__(self, reader: Reader | None = None) -> None:
         self.reader = reader
-        self.recover: Recover | None = None  # without it, the reader reports a damaged record
+        # Without this function, a damaged record is reported to the reader instead of repaired.
+        self.recover: Recover | None = None
         self.cache = ValueCache()
         self.queue = WriteQueue(FIRST_SERIAL)
         self.files: list[VersionFile] = []  # in the order of their serial numbers
-        self._firsts: list[int] = []
+        self._firsts: list[int] = []  # the first serial number of each file
 
     def append(self, version: bytes, sub_revision: int, link: int, entry: bytes = b"") -> bytes:
         """Add a version under the serial number `queue.end`, and return its index entry.
@@ -73,7 +74,7 @@ class Engine:
         Without `may_evict`, the version is cached only if the cache has room for it.
         """
         kind = entry[0]
-        if kind > REFERENCE:
+        if kind > REFERENCE:  # the entry is the whole version
             return entry
         serial = serial_of(entry)
         if kind == REFERENCE:  # old versions are rarely read twice, so they bypass the cache

@@ -57,7 +57,9 @@ class Remains(NamedTuple):
         if is_loaded(self.entry):
             return self.entry
         difference = self.record.checksum_of(stored) ^ self.checksum
-        return stored if difference & (difference - 1) == 0 and self.describes(stored) else None
+        if difference.bit_count() <= 1 and self.describes(stored):
+            return stored
+        return None
 
     def describes(self, version: bytes) -> bool:
         """Return whether an intact version has the entry's key, revisions, lease and size."""
@@ -81,7 +83,9 @@ class Remains(NamedTuple):
         if len(version) != size_of(self.entry):
             return False
         checksum = checksum_function(self.record.is_crc32c)
-        if checksum(0, value) == checksum(0, bytes(CHECKSUM_BYTES)):  # 0 is the CRC of nothing
+        # All values that end in their own CRC have the same CRC. Four zero bytes are such a value,
+        # because 0 is the CRC of no data.
+        if checksum(0, value) == checksum(0, bytes(CHECKSUM_BYTES)):
             return None
         return True if self.record.checksum_of(version) == self.checksum else None
 
@@ -100,7 +104,8 @@ class CopyVerifier:
     """Decides whether a peer's copy of a damaged version is the right one.
 
     A copy must match the index entry and the record's checksum. A lost sector takes the checksum
-    with it, so two independent copies that agree are accepted too. The stored one counts.
+    with it, so two independent copies that agree are accepted too. The bytes in this member's own
+    file count as one such copy.
     """
 
     def __init__(self, remains: Remains, stored: bytes) -> None:

@@ -93,10 +93,10 @@ class IndexBuilder:
     def __init__(self, state: FileState, records: bytes) -> None:
         self.data = bytearray()
         self.version_count = 0
-        self.guessed_count = 0  # of sub-revisions
+        self.guessed_count = 0  # the number of sub-revisions that had to be guessed
         self._state = state
         self._records = records
-        self._offset = 0  # of the next record
+        self._offset = 0  # where the next record begins
 
     @property
     def is_complete(self) -> bool:
@@ -122,7 +122,8 @@ class IndexBuilder:
             )
             if not entries or zlib.crc32(entries) != entries_checksum:
                 self._add(table, self._encode(table))
-            elif begin or zlib.crc32(header) == self._state.fingerprint:
+            # The fingerprint covers only the first block.
+            elif begin > 0 or zlib.crc32(header) == self._state.fingerprint:
                 self._add(table, header + packed + entries)
             else:
                 raise ValueError("it belongs to another file")
@@ -155,7 +156,8 @@ class IndexBuilder:
         if clues.serial_at is not None:
             known = list(map(clues.serial_at, range(self.version_count, self._state.version_count)))
             stored, version = versions[0]
-            return checksum_function(True)(known[0] & 0xFFFFFFFF, version) == stored, known
+            crc32c = checksum_function(is_crc32c=True)
+            return crc32c(known[0] & 0xFFFFFFFF, version) == stored, known
         for is_crc32c in (True, False):
             if serials := find_serials(versions, is_crc32c, before, clues):
                 return is_crc32c, serials
@@ -208,11 +210,12 @@ def _fingerprint_of(block: bytes) -> int:
 
 def _find_table(index: bytes, begin: int, size: int, checksum: int) -> bytes | None:
     """Return a packed table, if at most one bit of it, its size or its checksum has flipped."""
-    for candidate in [size] + [size ^ 1 << bit for bit in range(20)]:
+    flipped_sizes = [size ^ (1 << bit) for bit in range(20)]
+    for candidate in [size, *flipped_sizes]:
         packed = index[begin : begin + candidate]
         if packed and zlib.crc32(packed) == checksum:
             return packed
-    # No table is that large, so a higher bit of its size can only have been set by a flip.
+    # No table has 2**20 bytes, so a higher bit of its size can only have been set by a flip.
     corrected = undo_flip(index[begin : begin + (size & 0xFFFFF)], checksum)
     return corrected if corrected and _is_table(corrected) else None
 
@@ -220,7 +223,10 @@ def _find_table(index: bytes, begin: int, size: int, checksum: int) -> bytes | N
 def _is_table(packed: bytes) -> bool:
     try:
         table: Any = msgpack.unpackb(packed)
-        return len(table) == len(BlockTable._fields) and len(set(map(len, table[1:]))) == 1
+        if len(table) != len(BlockTable._fields):
+            return False
+        column_lengths = {len(column) for column in table[1:]}
+        return len(column_lengths) == 1
     except (ValueError, TypeError):
         return False
 
@@ -229,7 +235,8 @@ class _Lineage:
     """Derives the links and sub-revisions of `versions` from the versions before them."""
 
     def __init__(self, versions: list[bytes], first_serial: int) -> None:
-        self.serial = 0  # of the previous version, like the next two
+        # `serial`, `_revision` and `_sub_revision` are those of the previous version.
+        self.serial = 0
         self.guessed_count = 0
         self._revision = 1
         self._sub_revision = 0
@@ -250,7 +257,8 @@ class _Lineage:
         self.serial = serial
         self._sub_revision = sub_revision
         if key in self._previous:
-            self._previous[key] = serial << 2 | (0 if number else FOLLOWS_TOMBSTONE)
+            # This is the link for the key's next version. A tombstone has the version number 0.
+            self._previous[key] = (serial << 2) | (0 if number else FOLLOWS_TOMBSTONE)
 
     def append(self, table: BlockTable, serial: int, version: bytes) -> None:
         """Add the next version to a table."""

@@ -48,7 +48,8 @@ def read_blocks(reader: Reader, state: FileState) -> Iterator[IndexBlock]:
     offset = 0
     left = state.version_count
     while left > 0:
-        table, entries = _read_block(reader, name, offset, None if offset else state.fingerprint)
+        fingerprint = state.fingerprint if offset == 0 else None  # it covers only the first block
+        table, entries = _read_block(reader, name, offset, fingerprint)
         if len(table.serials) > left:
             columns = table.serials, table.sub_revisions, table.links, table.sizes
             serials, sub_revisions, links, sizes = [column[:left] for column in columns]
@@ -139,14 +140,14 @@ def _read_retained(reader: Reader, state: FileState, recover: Recover | None) ->
     dead = state.dead_marks()
     first = 0
     offset = 0
-    if dead.find(0) < 0:
+    if 0 not in dead:  # all versions are dead
         return
     for block in read_blocks(reader, state):
         table = block.table
         count = len(table.serials)
         size = sum(table.sizes) + CHECKSUM_BYTES * count
         marks = dead[first : first + count]
-        if 0 in marks:
+        if 0 in marks:  # the block has a retained version
             entries = read_entries(reader, state.number, block.entries)
             data = reader.read(name, offset, size)
             checksum = checksum_function(table.is_crc32c)

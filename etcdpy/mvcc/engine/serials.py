@@ -73,7 +73,7 @@ def _add_upper_bits(
         if revision < clues.swept or serial >= clues.end_serial:  # not an available change
             serial = links.get((keys[at], lowest % _PERIOD), 0)
         unplaced.append(_lowest_after(unplaced[-1], lowest, revision))
-        if serial:
+        if serial:  # 0 means that nothing reveals its upper bits
             if serial < unplaced[-1].serial:
                 return None
             serials += _stretch(unplaced, serial)
@@ -99,7 +99,9 @@ def _find_lowest(
             if len(version) not in inverses:
                 inverses[len(version)] = _invert(is_crc32c, version)
             low_bits = inverses[len(version)].solve(checksum(0, version) ^ stored)
-        previous, place = place, _lowest_after(place, low_bits, read_key_metadata(version)[1])
+        _, revision, _, _ = read_key_metadata(version)
+        previous = place
+        place = _lowest_after(previous, low_bits, revision)
         if place.serial >= end_serial or (previous.serial and _is_implausible(previous, place)):
             return None
         places.append(place)
@@ -136,7 +138,10 @@ def _read_successors(
 
 
 def _stretch(places: list[Place], last_serial: int) -> list[int]:
-    """Return the serial numbers after the first place, with a gap that ends them at the last."""
+    """Return the serial numbers of all places but the first, shifted to end at `last_serial`.
+
+    The shift begins where the most revisions are missing between two places.
+    """
     surplus = last_serial - places[-1].serial
     positions = range(1, len(places))
     gap = max(positions, key=lambda at: places[at].revision - places[at - 1].revision)

@@ -70,7 +70,8 @@ def size_of(entry: bytes) -> int:
 
 def total_size_of(entries: list[bytes]) -> int:
     """Return the sum of `size_of` over the entries."""
-    has_stubs = bool(entries) and min(entries) < b"\1"  # stubs sort first
+    # Only a stub begins with a zero byte, so one fast `min` reveals whether there is any.
+    has_stubs = bool(entries) and min(entries) < b"\1"
     return sum(map(size_of, entries)) if has_stubs else sum(map(len, entries))
 
 
@@ -81,6 +82,8 @@ def select_maybe_leased(entries: list[bytes]) -> list[bytes]:
     """
     maybe_leased = []
     for entry in entries:
+        # `last` is the index of the fields' last byte. If that byte ends a lease, the one before it
+        # is the lease's tag or a continued byte of its varint.
         last = -1 - _TRAILER_BYTES if entry[0] == STUB else -1
         if entry[last - 1] < 0x80 and entry[last - 1] != KEY_VALUE_LEASE_BYTE:
             continue

@@ -115,8 +115,9 @@ class VersionFile:
         self._name = versions_name(number)
         self._is_crc32c = False
         self._offsets = array("I", [0])
-        self._consecutive_count = 0  # of the first versions, whose serial numbers have no gaps
-        self._serials = array("q")  # of the other versions
+        # This many versions at the start of the file have serial numbers without gaps.
+        self._consecutive_count = 0
+        self._serials = array("q")  # the serial numbers of the remaining versions
         self._sub_revisions: array[int] | None = None  # None while all are 0
         self._dead = bytearray()
         self._packed_dead: bytes | None = b""  # None once `_dead` has changed
@@ -149,7 +150,8 @@ class VersionFile:
         if not count:
             self.first = self.end = serials[0]
             self._is_crc32c = table.is_crc32c
-        if self._serials or serials[-1] - self.end + 1 != len(serials):
+        has_gap = serials[-1] - self.end + 1 != len(serials)
+        if self._serials or has_gap:
             self._serials.extend(serials)
         else:
             self._consecutive_count += len(serials)
@@ -243,6 +245,7 @@ class VersionFile:
         self.is_sealed = True
         self._dead = state.dead_marks()
         self._packed_dead = state.dead
+        # Add up the sizes of each stretch `[begin, end)` of dead versions.
         end = 0
         while (begin := self._dead.find(1, end)) >= 0:
             end = self._dead.find(0, begin)
@@ -297,7 +300,8 @@ class VersionFile:
         offsets = self._offsets
         low = self.position_of(begin)
         high = min(self.position_of(end), low + max_count)
-        run = SizeRun([], [], self.serial_at(high - 1) + 1 if low < high else min(end, self.end))
+        next_serial = self.serial_at(high - 1) + 1 if low < high else min(end, self.end)
+        run = SizeRun([], [], next_serial)
         for position in range(low, high):
             if not self._dead[position]:
                 run.serials.append(self.serial_at(position))
@@ -309,7 +313,7 @@ class VersionFile:
     ) -> Run:
         """Read the first retained versions with serial numbers in `[begin, end)`, in one read.
 
-        `limits` are those of the bytes and the count.
+        `limits` is the maximum number of bytes and the maximum number of versions.
         Raises: CacheMissError, or the errors of `reader` and `recover`.
         """
         max_bytes, max_count = limits
@@ -321,7 +325,7 @@ class VersionFile:
             return Run([], [], [], min(end, self.end))
         base = offsets[low]
         high = bisect_left(offsets, base + max_bytes, low + 1, min(stop, low + max_count))
-        high = dead.rfind(0, low, high) + 1
+        high = dead.rfind(0, low, high) + 1  # leaves out the dead versions at the end
         data = reader.read(self._name, base, offsets[high] - base)
         sizes = [offsets[at + 1] - offsets[at] - CHECKSUM_BYTES for at in range(low, high)]
         retained: Sequence[int] = range(low, high)

@@ -22,7 +22,7 @@ def revoke(
     store: Store, request: LeaseRevoke, position: EntryPosition, budget: WorkBudget
 ) -> Work[Result]:
     """Remove a lease and delete its keys in one revision, in key order. Raises: V3Error."""
-    get_fenced_lease(store, request, position)
+    get_fenced_lease(store, request, position)  # raises if the request is not valid
     keys = yield from sort(store.leases.keys_of(request.id), budget, bytes)
     for key in keys:
         # The old value counts as work, because it is copied for watchers that want `prev_kv`.
@@ -47,9 +47,9 @@ def get_fenced_lease(store: Store, request: FencedLeaseRequest, position: EntryP
     lease = store.leases.find(request.id)
     if lease is None:
         raise V3Error(LEASE_NOT_FOUND)
-    if request.term and (request.term, request.granted_index) != (
-        position.term,
-        lease.granted_index,
+    # A client's request has no term, and is valid for any grant of the lease.
+    if request.term and (
+        request.term != position.term or request.granted_index != lease.granted_index
     ):
         raise V3Error(LEASE_NOT_FOUND)
     return lease

@@ -29,7 +29,7 @@ class Lease:
         self.ttl_s = ttl_s
         self.granted_index = granted_index
         self.remaining_s = remaining_s
-        # None while empty, because an empty set takes 200 bytes
+        # A lease without keys has None here, because an empty set takes 200 bytes.
         self.keys: set[bytes] | None = None
         self.covered_by: KeyRangeSet | None = None
 

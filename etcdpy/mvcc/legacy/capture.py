@@ -59,8 +59,8 @@ class LegacyCapture:
         self._level = level
         self._first = 0  # the first revision whose changes are written, once it is chosen
         self._base = 0  # the oldest readable revision, pinned while `_first` is set
-        self._next_key: bytes | None = b""  # of the VERSIONS rows
-        self._next_serial = 0  # of the CHANGES rows
+        self._next_key: bytes | None = b""  # where the VERSIONS rows continue; None after the last
+        self._next_serial = 0  # where the CHANGES rows continue
         self._end_serial = 0
         self._version_count = 0
         self._last_rows: list[SnapshotRow] = []
@@ -187,7 +187,7 @@ class Verifier:
         """`has_replaced_versions`: VERSIONS rows can hold keys that the first revision changes."""
         self._has_replaced_versions = has_replaced_versions
         self._expected = expected
-        self._counts = [0] * len(RowKind)  # of the items in the rows of each kind
+        self._counts = [0] * len(RowKind)  # the number of items in the rows of each kind
         self._first = 0
         self._revision = 0
         self._live_count = 0
@@ -218,7 +218,10 @@ class Verifier:
                 raise ContentError(f"revision {revision} follows revision {self._revision}")
             self._revision = revision
             if revision != self._first:
-                self._live_count += (number == 1) - (number == 0)
+                if number == 1:  # the change creates its key
+                    self._live_count += 1
+                elif number == 0:  # the change deletes its key
+                    self._live_count -= 1
             elif number:
                 self._live_in_first.add(key)
             else:

@@ -74,7 +74,6 @@ class LegacyRows:
             versions = self._groups.pop(number)
             sub_revisions = self._sub_revisions.pop(number)
             revisions = [mod_revision(version) for version in versions]
-            for _, sub_revision, version in sorted(
-                zip(revisions, sub_revisions, versions, strict=True)
-            ):
+            in_order = sorted(zip(revisions, sub_revisions, versions, strict=True))
+            for _, sub_revision, version in in_order:
                 self._builder.add_base(version, sub_revision)

@@ -27,7 +27,7 @@ class StoreBuilder:
         self.state = StateLoader(self._store)
         self.live = self._store.live  # the keys so far, which the caller must not change
         self._write = write
-        self._last_base = (0, -1)  # its revision and sub-revision
+        self._last_base = (0, -1)  # the revision and sub-revision of the last base
         self._has_changes = False
         self._has_replaced_bases = False  # whether revision `first` has replaced a base
 
@@ -42,7 +42,8 @@ class StoreBuilder:
         previous = store.live.find(key)
         if previous is not None:
             store.discard(store.live.found_serial())
-            store.leases.detach(read_key_metadata(previous)[3], key)
+            _, _, _, previous_lease = read_key_metadata(previous)
+            store.leases.detach(previous_lease, key)
             store.live.remove(key)
         if number:
             serial = store.engine.queue.end
@@ -69,7 +70,8 @@ class StoreBuilder:
             if lease:
                 self.state.expect_lease(lease)
             store.add_found(key, previous, version, lease)
-        elif previous is not None or modified == store.first:  # a compaction drops what it deleted
+        # A key that the first revision deletes may be unknown, because its version was compacted.
+        elif previous is not None or modified == store.first:
             store.delete(key)
         else:
             raise ValueError(f"{go_value(key)} is deleted twice")

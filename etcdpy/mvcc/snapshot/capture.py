@@ -94,14 +94,16 @@ class Verifier:
 
     def __init__(self, totals: Totals) -> None:
         self._totals = totals
-        self._counts = [0] * len(RowKind)  # of the items in the rows of each kind
-        self._file_count = 0  # as the END row states it
+        self._counts = [0] * len(RowKind)  # the number of items in the rows of each kind
+        self._file_count = 0  # the number of FILE rows that the END row states
 
     def check(self, rows: Sequence[SnapshotRow], /) -> None:
         """Count the next rows."""
         for row in rows:
-            self._counts[row[0]] += len(row[1]) if row[0] in (LEASES, USERS, ALARMS) else 1
-            if row[0] == END:
+            kind = row[0]
+            has_items = kind in (LEASES, USERS, ALARMS)
+            self._counts[kind] += len(row[1]) if has_items else 1
+            if kind == END:
                 self._file_count = row[1]
 
     def finish(self) -> None:

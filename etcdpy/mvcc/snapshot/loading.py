@@ -48,7 +48,7 @@ class IndexLoader:
         self._blocks: list[_Block] = []
         self._next_serial = 0
         self._begun_count = 0  # changes of the revision that is being read
-        self._roles = bytearray()  # of each change
+        self._roles = bytearray()  # the role of each change, from `_first_serial` on
         self._replaced_bases: set[int] = set()  # older versions that a change has replaced
         self._live = Entries()
 
@@ -111,15 +111,17 @@ class IndexLoader:
         if serials != list(range(begin, revisions.end + count)) or len(links) != len(serials):
             raise ValueError(f"changes are missing before version {serials[-1]}")
         roles.extend(bytes([_LIVE]) * len(serials))
+        # `compress` skips the changes whose link is 0, which create a new key.
         for serial in compress(serials, links):
             link = links[serial - begin]
             history.add(serial, link)
             if link & IS_TOMBSTONE:
                 roles[serial - first] = _TOMBSTONE
-            if link >> 2 >= first:
-                roles[(link >> 2) - first] = _OLD
+            previous = link >> 2
+            if previous >= first:
+                roles[previous - first] = _OLD
             else:
-                self._replaced_bases.add(link >> 2)
+                self._replaced_bases.add(previous)
 
     def _roles_in(self, block: _Block, serials: list[int]) -> bytearray:
         """Return the role of each version in a block, given their serial numbers."""
@@ -147,6 +149,7 @@ class IndexLoader:
         while (at := roles.find(_TOMBSTONE, at + 1)) >= 0:
             self._store.tombstones.put(key_of(entries[at]), entries[at], serials[at])
             roles[at] = _OLD
+        # Only _LIVE and _OLD remain. _OLD is 0, so `compress` keeps just the live versions.
         self._live.entries.extend(compress(entries, roles))
         self._live.serials.fromlist(list(compress(serials, roles)))
 

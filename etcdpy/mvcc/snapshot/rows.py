@@ -54,8 +54,8 @@ class Totals(NamedTuple):
     revision: int
     compacted: int
     swept: int
-    first_serial: int  # of the first available change
-    end_serial: int  # after the last change
+    first_serial: int  # the serial number of the first available change
+    end_serial: int  # the serial number after that of the last change
     size_bytes: int
     live_keys: int
     tombstones: int
@@ -83,7 +83,9 @@ def totals_of(store: Store) -> Totals:
 
 def manifest_rows(states: Sequence[FileState]) -> list[SnapshotRow]:
     """Return the FILE rows and the END row."""
-    return [*[(FILE, *state) for state in states], (END, len(states))]
+    rows: list[SnapshotRow] = [(FILE, *state) for state in states]
+    rows.append((END, len(states)))
+    return rows
 
 
 def read_file_row(row: Sequence[Any]) -> FileState:
@@ -130,7 +132,7 @@ class StateLoader:
             for id_, ttl_s, granted_index, remaining_s in row[1]:
                 check_ints(id_, ttl_s, granted_index, remaining_s)
                 lease = self.expect_lease(id_)
-                if lease.granted_index:
+                if lease.granted_index:  # a placeholder has 0 here
                     raise ValueError(f"lease {id_} comes twice")
                 lease.ttl_s = ttl_s
                 lease.granted_index = granted_index

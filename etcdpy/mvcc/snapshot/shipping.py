@@ -54,8 +54,8 @@ class ShipmentReader:
         self._first = first
         self._first_serial = totals.first_serial
         self._end_serial = min(totals.end_serial, _SERIAL_END)
-        self._serial = 0  # of the last version
-        self._revision = first - 1  # of the last change
+        self._serial = 0  # the serial number of the last version that was read
+        self._revision = first - 1  # the revision of the last change that was read
 
     def read(self, shipment: Shipment) -> Batch:
         """Return the versions of the next shipment. Raises: ValueError if it is invalid."""
@@ -71,9 +71,10 @@ class ShipmentReader:
         if not self._serial < serial < self._end_serial:
             raise ValueError(f"version {serial} is out of order")
         self._serial = serial
-        if not (0 <= link >> 2 < serial and 0 <= sub_revision < 1 << 32):
+        previous = link >> 2
+        if not (0 <= previous < serial and 0 <= sub_revision < (1 << 32)):
             raise ValueError(f"version {serial} has an invalid link or sub-revision")
-        revision = _revision_of(version, is_tombstone=link & IS_TOMBSTONE != 0)
+        revision = _revision_of(version, is_tombstone=(link & IS_TOMBSTONE) != 0)
         if not revision:
             raise ValueError(f"version {serial} is malformed")
         if serial < self._first_serial:

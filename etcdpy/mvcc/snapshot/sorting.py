@@ -26,7 +26,7 @@ class Entries:
     def __init__(self) -> None:
         self.entries: list[bytes] = []
         self.serials: array[int] = array("q")
-        self.sorted_count = 0  # of the first entries, whose keys are known to ascend
+        self.sorted_count = 0  # this many entries at the start are known to be in key order
 
 
 def sort_entries(unsorted: Entries) -> Iterator[Entries]:
@@ -64,8 +64,9 @@ def _distribute(source: Entries) -> list[Entries]:
         del entries[begin:], serials[begin:]
         keys = [key_of(entry) for entry in some_entries]
         target = ranges[bisect_right(bounds, keys[0])]
-        # The usual case for keys that were written in order.
-        if target is ranges[bisect_right(bounds, keys[-1])] and all(map(lt, keys, keys[1:])):
+        last_target = ranges[bisect_right(bounds, keys[-1])]
+        # Keys that were written in order usually ascend within one range, and move in bulk.
+        if target is last_target and all(map(lt, keys, keys[1:])):
             if not target.entries:
                 target.sorted_count = len(keys)
             target.entries += some_entries

@@ -100,6 +100,7 @@ def new_event(encoded_kv: bytes, prev_kv: bytes | None, *, is_tombstone: bool) -
 def new_plain_events(versions: list[bytes], keys: list[bytes]) -> list[bytes]:
     """Encode many events without `prev_kv`, as `new_event` does. `keys` are those of `versions`."""
     heads = {size: WATCH_RESPONSE_EVENTS + varint(size) for size in set(map(len, versions))}
+    # A larger version cannot be a tombstone, which saves a call for most versions.
     tombstone_bytes_max = max(map(len, keys)) + TOMBSTONE_OVERHEAD_BYTES_MAX
     return [
         new_event(version, None, is_tombstone=True)
@@ -111,8 +112,10 @@ def new_plain_events(versions: list[bytes], keys: list[bytes]) -> list[bytes]:
 
 def event_revision(event: bytes) -> int:
     """Return the revision of an event that `new_event` has encoded."""
-    at = read_varint(event, 1)[1]
-    return mod_revision(event[at + len(_DELETED) if event.startswith(_DELETED, at) else at :])
+    _, at = read_varint(event, 1)  # skips the tag and the size
+    if event.startswith(_DELETED, at):
+        at += len(_DELETED)
+    return mod_revision(event[at:])
 
 
 def _find_prev_kv(

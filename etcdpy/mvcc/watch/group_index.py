@@ -74,7 +74,8 @@ class GroupIndex:
             elif interval.high is None or low < interval.high:
                 return True
             elif left is not None and (left.top is None or low < left.top):
-                return True  # all ranges on the left begin early enough too
+                # A range on the left ends after `low`, and all of them begin at or before `last`.
+                return True
             else:
                 node = node.right
         return False

@@ -68,7 +68,9 @@ class WatcherGroup:
     def add(self, watcher: Watcher) -> None:
         """Add a watcher that is at the same revision as the group."""
         self.watchers[watcher] = None
-        self.is_ordered = not 2 < len(self.watchers) <= ORDERED_WATCHERS_MAX
+        # Two watchers are always neighbours, and a group that is too large is left as it is.
+        count = len(self.watchers)
+        self.is_ordered = count <= 2 or count > ORDERED_WATCHERS_MAX
         watcher.group = self
         watcher.interval = self.interval  # sharing the object saves a quarter of a watcher's memory
 

@@ -27,7 +27,7 @@ class WatchHub:
     def __init__(self, slice_keys: int = KEYS_PER_SLICE) -> None:
         self._synced = SyncedWatchers()
         self._unsynced = UnsyncedWatchers()
-        # watchers added while a revision was being written
+        # These watchers start at the revision that was partly written when they were added.
         self._deferred: dict[Watcher, None] = {}
         self._batches: list[EventBatch] = []
         self._budget = WorkBudget(slice_keys)
@@ -126,7 +126,8 @@ class WatchHub:
         """Make a watcher synced, or defer it if its first revision is already partly written."""
         watcher.group = None
         self.is_watched = True
-        if watcher.since == store.next_revision != store.revision:
+        is_writing = store.next_revision != store.revision
+        if is_writing and watcher.since == store.next_revision:
             self._deferred[watcher] = None
         else:
             self._synced.add(watcher, store.revision + 1)

@@ -72,14 +72,17 @@ class SyncedWatchers:
             self._matched.pop(group, None)
 
     def on_changes(self, store: Store) -> bool:
-        """Match `store.writes`. Return False, leaving only the rest there, to wait for a value."""
+        """Match `store.writes` to the groups.
+
+        Return False to wait for a value. `store.writes` then holds only the unmatched changes.
+        """
         if self._waiting:
             for watcher in self._waiting.pop(store.next_revision, ()):
                 self.add(watcher, store.next_revision)
-        if len(store.writes) >= _BULK_WRITES_MIN and not self._index.may_match(
-            list(map(key_of, store.writes))
-        ):
-            return True
+        if len(store.writes) >= _BULK_WRITES_MIN:
+            keys = list(map(key_of, store.writes))
+            if not self._index.may_match(keys):
+                return True
         first_serial = store.engine.queue.end - len(store.writes)
         at = 0
         for version in store.writes:
@@ -90,7 +93,8 @@ class SyncedWatchers:
             except CacheMissError:
                 del store.writes[:at], store.replaced[:at]
                 following = [entry for entry in store.replaced[1:_PREFETCH_COUNT] if entry]
-                with suppress(UnreadableVersionError):  # possibly no watcher needs that one
+                # This only prefetches, and an unreadable version may never be needed.
+                with suppress(UnreadableVersionError):
                     load_some(store, following, 0, KEYS_PER_SLICE, True)
                 store.engine.wait()
                 return False

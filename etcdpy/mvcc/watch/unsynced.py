@@ -40,16 +40,18 @@ class _Scan:
         self._groups = groups
         self._index = GroupIndex()
         self._joined_count = 0
-        self._options = 0  # of all groups that have joined
+        self._options = 0  # the combined options of all groups that have joined
         self._is_aligned = False
         self._versions: list[bytes] = []
-        self._revisions: list[int] = []  # of `_versions`
-        self._keys: list[bytes] = []  # and their events; both only while no group has options
+        self._revisions: list[int] = []  # the revision of each of `_versions`
+        # The key and the event of each of `_versions`, used only while no group has options.
+        self._keys: list[bytes] = []
         self._events: list[bytes] = []
         self._first_serial = 0
         self._at = 0
         self.is_waiting = False  # a previous version is being read from disk
-        self.full: dict[WatcherGroup, None] = {}  # their batches end with the current revision
+        # The batches of these groups are full, and end with the current revision.
+        self.full: dict[WatcherGroup, None] = {}
 
     @property
     def is_run_over(self) -> bool:
@@ -134,6 +136,7 @@ class _Scan:
                         stop = bisect_left(revisions, after, at, stop)
                 total_bytes += size_bytes
                 if total_bytes >= checked_bytes:
+                    # A full slice stops at once. A lack of room stops at the end of the revision.
                     is_over = total_bytes >= slice_bytes
                     stop = at if is_over else bisect_left(revisions, after, at, stop)
             elif self.is_waiting:
@@ -166,7 +169,8 @@ class UnsyncedWatchers:
         self._active: list[WatcherGroup] = []  # the groups in the piece that is being read
         self._work: Work[list[WatcherGroup]] | None = None
         self._is_near = False  # whether the previous piece was near the end of the log
-        self._collected_bytes = 0  # since no group had any events; shared events count once
+        # The size of the events collected since all groups were last empty. Shared ones count once.
+        self._collected_bytes = 0
         self.batches: list[EventBatch] = []
 
     @property
@@ -240,9 +244,8 @@ class UnsyncedWatchers:
 
     def _index_group(self, group: WatcherGroup) -> None:
         """Index a group by its next revision, merging it into an equal group if there is one."""
-        same = self._groups.setdefault(group.next, {}).setdefault(
-            (group.interval, group.options, group.since), group
-        )
+        at_revision = self._groups.setdefault(group.next, {})
+        same = at_revision.setdefault((group.interval, group.options, group.since), group)
         if same is not group:
             for watcher in group.watchers:
                 same.add(watcher)
@@ -250,7 +253,8 @@ class UnsyncedWatchers:
     def _end_compacted(self, store: Store) -> None:
         """Cancel the groups whose next revision is compacted, after flushing their events."""
         while self._groups and self._groups.peekitem(0)[0] < store.compacted:
-            for group in self._groups.popitem(0)[1].values():
+            _, at_revision = self._groups.popitem(0)
+            for group in at_revision.values():
                 self._flush(group)
                 if group.watchers:
                     self.batches.append(EventBatch(group, store.revision, store.compacted))
@@ -291,7 +295,7 @@ class UnsyncedWatchers:
         """
         first = self._choose_piece(store.revision)
         end = min(first + PIECE_REVISIONS, store.revision + 1)
-        for place in list(self._groups.irange(first, end, (True, False))):
+        for place in list(self._groups.irange(first, end, inclusive=(True, False))):
             self._active += self._groups.pop(place).values()
         scan = _Scan(self._active)
         while True:
@@ -332,7 +336,8 @@ class UnsyncedWatchers:
                 count, size_bytes = scan.match(store, end, budget.keys_per_slice, room_bytes)
                 serial += count
                 self._collected_bytes += size_bytes
-                if count and serial == revisions.begin(scan.revision + 1):
+                is_revision_over = count > 0 and serial == revisions.begin(scan.revision + 1)
+                if is_revision_over:
                     self._flush_full(scan)
                 # An event copies the value and possibly the previous value, so count its size.
                 if budget.spend(count + size_bytes // BYTES_PER_KEY) or scan.is_waiting:
