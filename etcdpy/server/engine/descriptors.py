@@ -6,7 +6,7 @@ from etcdpy.mvcc.engine.version_file import FILE_BYTES
 
 #: This many of `base.system.process.RESERVED_DESCRIPTORS` are for version files.
 _RESERVED_COUNT: Final = 64
-#: For the files that are created before the limit is computed again.
+#: This many are kept for the files that are created before the limit is computed again.
 _GROWTH_COUNT: Final = 16
 #: This many of the reserved descriptors are for the peer listeners, and as many for metrics.
 _LISTENER_COUNT: Final = 24
@@ -17,7 +17,8 @@ def descriptors_for_listener(available: int, connections_max: int) -> tuple[int,
 
     `connections_max` is the value of `--peer-connections-max`.
     """
-    share = min(connections_max or available // 32, available // 4)
+    wanted = connections_max or (available // 32)  # 0 selects the default
+    share = min(wanted, available // 4)
     limit = _LISTENER_COUNT + share
     return min(connections_max or limit, limit), available - 2 * share
 

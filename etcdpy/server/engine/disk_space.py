@@ -55,7 +55,7 @@ class Footprint(NamedTuple):
 
     wal_bytes: int
     versions_bytes: int
-    queued_bytes: int  # of the versions that are yet to be written
+    queued_bytes: int  # the size of the versions that are yet to be written
     snapshot_bytes: int
     key_count: int
 
@@ -63,12 +63,15 @@ class Footprint(NamedTuple):
 def reserve_bytes_for(footprint: Footprint, capacity_bytes: int, *, is_wal_only: bool) -> int:
     """Return the size that the reserve of a file system should have."""
     size_bytes = RESERVE_BYTES_MIN + min(FILE_BYTES, footprint.wal_bytes + footprint.versions_bytes)
-    size_bytes += 0 if is_wal_only else TOMBSTONE_BYTES * footprint.key_count
+    if not is_wal_only:
+        size_bytes += TOMBSTONE_BYTES * footprint.key_count
     size_bytes = min(size_bytes, int(capacity_bytes * RESERVE_SHARE_MAX))
     # Keys can be deleted in portions, but without whole snapshots nothing is ever freed.
-    size_bytes += 0 if is_wal_only else 2 * footprint.snapshot_bytes
-    # In whole MiB, so that the file does not change with every write.
-    return max(RESERVE_BYTES_MIN, size_bytes >> 20 << 20)
+    if not is_wal_only:
+        size_bytes += 2 * footprint.snapshot_bytes
+    # Round down to whole MiB, so that the file does not change with every write.
+    size_bytes -= size_bytes % (1 << 20)
+    return max(RESERVE_BYTES_MIN, size_bytes)
 
 
 def room_of(available_bytes: int, reserve_bytes: int, *, was_full: bool) -> Room:
@@ -76,7 +79,8 @@ def room_of(available_bytes: int, reserve_bytes: int, *, was_full: bool) -> Room
     needed_bytes = reserve_bytes + ROOM_BYTES_MIN
     if available_bytes < needed_bytes / 2:
         return Room.HALF_RESERVE
-    if available_bytes < (needed_bytes / RESUME_RATIO if was_full else needed_bytes):
+    full_below_bytes = needed_bytes / RESUME_RATIO if was_full else needed_bytes
+    if available_bytes < full_below_bytes:
         return Room.FULL
     return Room.LOW if available_bytes < 2 * needed_bytes else Room.AMPLE
 
@@ -136,7 +140,9 @@ class DiskSpace:
         if min(wal.available_bytes, data.available_bytes) > UNLIMITED_BYTES_MIN:
             return None
         # Until writes are rejected, they must leave half of the reserve for the deletes.
-        kept_bytes = ROOM_BYTES_MIN + (self._wanted_bytes(data) // 2) * (self.room < Room.FULL)
+        kept_bytes = ROOM_BYTES_MIN
+        if self.room < Room.FULL:
+            kept_bytes += self._wanted_bytes(data) // 2
         kept_bytes += self._footprint().queued_bytes + unapplied_bytes
         # An entry takes up to twice its size again in the version files.
         versions_bytes = max(TRICKLE_BYTES, (data.available_bytes - kept_bytes) // 3)
@@ -148,11 +154,13 @@ class DiskSpace:
         return room_bytes
 
     async def _update(self) -> None:
-        # The excess may be the space of versions that are still to be replayed or written.
+        # A reserve that seems too large may hold the space of versions that are still to be
+        # replayed or written.
         may_shrink = self.is_serving and self.room < Room.FULL
         kept_bytes = self._footprint().queued_bytes
         sizes = {}
-        for volume in self.volumes.values() if self._is_allocating else ():
+        allocated_volumes = list(self.volumes.values()) if self._is_allocating else []
+        for volume in allocated_volumes:
             wanted_bytes = self._wanted_bytes(volume)
             is_excessive = may_shrink and volume.reserve_bytes > 2 * wanted_bytes + kept_bytes
             if volume.reserve_bytes < wanted_bytes or is_excessive:
@@ -168,7 +176,8 @@ class DiskSpace:
             self._is_allocating = False
 
     def _resize_and_measure(self, sizes: dict[str, int]) -> dict[str, Volume]:
-        if not self._has_checked:  # only once: a compressing file system always has holes
+        # Check for holes only once, because a compressing file system always has them.
+        if not self._has_checked:
             self._has_checked = True
             for volume in self.volumes.values():
                 self._reserves.drop_if_sparse(volume.directory)
@@ -206,7 +215,8 @@ class DiskSpace:
         rooms: dict[Volume, Room] = {}
         for name, volume in volumes.items():
             left_bytes = volume.available_bytes
-            left_bytes -= self._footprint().queued_bytes if name == DATA else 0
+            if name == DATA:
+                left_bytes -= self._footprint().queued_bytes
             room = room_of(left_bytes, self._wanted_bytes(volume), was_full=was_full)
             rooms.setdefault(volume, room)
         self.room = max(rooms.values(), default=Room.AMPLE)

@@ -26,9 +26,10 @@ class LogShrinker:
 
     def __init__(self, storage: Storage) -> None:
         self._storage = storage
-        self._freed_bytes = 0  # when the last round began
+        self._freed_bytes = 0  # what rewrites had freed in total when the last round began
         self._snapshots_left = 0
-        self._reclaiming_bytes = 0  # the size of the log and snapshot at `begin_round`
+        # The size of the log and snapshot at `begin_round`, or 0 if no such round is in progress.
+        self._reclaiming_bytes = 0
         self._pause_s = 0.0
         self._resume_s = 0.0
 
@@ -55,7 +56,8 @@ class LogShrinker:
         """Begin a round if it is likely to free space, given the size of a new snapshot."""
         if self.is_active or time.monotonic() < self._resume_s:
             return
-        if self._size_bytes() - next_snapshot_bytes > max(GAIN_BYTES_MIN, next_snapshot_bytes):
+        gain_bytes = self._size_bytes() - next_snapshot_bytes
+        if gain_bytes > max(GAIN_BYTES_MIN, next_snapshot_bytes):
             self.begin_round()
 
     def begin_round(self) -> None:

@@ -48,7 +48,7 @@ class BackgroundReader:
         self._threads = DaemonThreads("version reader", THREADS_MAX)
         self._fetches: dict[_Key, _Fetch] = {}
         self._fetched_bytes = 0
-        self._awaited: Future[bytes] | None = None  # of the most recent miss
+        self._awaited: Future[bytes] | None = None  # the read that the most recent miss waits for
         self._next_wait_s = 0.0
 
     def read(self, name: str, offset: int, size: int, /) -> bytes | bytearray:

@@ -66,7 +66,8 @@ def rebuild_index(
 ) -> None:
     """Rebuild in memory the index of the last of `states`. The others must be intact.
 
-    Pass the `later` files of the manifest, or the `serial_at` of a file that is loaded.
+    The serial numbers need one of two clues. During a load, pass the files that follow in the
+    manifest as `later`. For a file that is loaded already, pass its method `serial_at`.
 
     Raises: DamagedFileError if its records are damaged too; FatalError on a disk error.
     """
@@ -106,10 +107,11 @@ def rebuild_index(
 
 def save_rebuilt(directory: VersionDirectory, files: Sequence[VersionFile]) -> None:
     """Write and report what was rebuilt of `files`, and forget the rest. Raises: FatalError."""
-    used = {name(file.number) for file in files for name in (index_name, versions_name)}
+    used_names = {index_name(file.number) for file in files}
+    used_names |= {versions_name(file.number) for file in files}
     for name, (_, detail) in sorted(directory.rebuilt.items()):
         path = join(directory.path, name)
-        if name not in used:
+        if name not in used_names:
             del directory.rebuilt[name]
             continue
         try:

@@ -74,12 +74,15 @@ class Repairer:
         self._storage = storage
         self._unreadable = directory.unreadable
         self._unwritten: dict[Record, bytes] = {}  # the versions whose repair failed
-        self._lock = Lock()  # so that two readers of one record neither search nor report twice
-        self._asking_lock = Lock()  # the same for asking the peers; taken before the other one
+        # This lock keeps two readers of one record from both searching for it and reporting it.
+        self._lock = Lock()
+        # This lock keeps them from both asking the peers. Take it before `_lock`.
+        self._asking_lock = Lock()
         self._is_stopped = False
 
     def recover(self, record: Record) -> bytes:
         """Implements `mvcc.engine.damage.Recover`, asking the peers once. Raises: FatalError."""
+        # An `Unreadable` has no `reason` until the peers have been asked.
         version = self._recover_locally(record)
         if isinstance(version, Unreadable) and not version.reason:
             with self._asking_lock:

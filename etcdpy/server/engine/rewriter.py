@@ -50,7 +50,7 @@ class Rewriter:
         """`writer` is the job that appends to the newest file."""
         self.job = Job("version file rewriter", self._rewrite_all, fail)
         self.rewritten_bytes = 0
-        self.freed_bytes = 0  # of the dead versions that were left out
+        self.freed_bytes = 0  # the size of the dead versions that rewrites have left out
         self._kv_machine = kv_machine
         self._directory = directory
         self._writer = writer
@@ -71,15 +71,17 @@ class Rewriter:
     def _choose(self, *, is_short_of_room: bool) -> list[VersionFile]:
         files = self._kv_machine.store.engine.files
         files = files[:-1] if self._writer.is_running else files
-        for file in files:  # this needs no disk space, and may free some for the other rewrites
+        # Entirely dead files come first. They need no disk space, and free some for other rewrites.
+        for file in files:
             if file.is_full and not file.retained_bytes:
                 return [file]
         if time.monotonic() < self._retry_s:
             return []
         for is_skipped, neighbours in groupby(files, self._is_skipped):
-            if not is_skipped and (
-                chosen := self._choose_among(list(neighbours), is_short_of_room)
-            ):
+            if is_skipped:
+                continue
+            chosen = self._choose_among(list(neighbours), is_short_of_room)
+            if chosen:
                 return chosen
         return []
 
@@ -90,8 +92,10 @@ class Rewriter:
         for file in files:
             if file.damage:
                 return [file]
-        if is_short_of_room and (due := [file for file in files if choose_rewrite([file])]):
-            return [min(due, key=lambda file: file.retained_bytes)]
+        if is_short_of_room:
+            due = [file for file in files if choose_rewrite([file])]
+            if due:
+                return [min(due, key=lambda file: file.retained_bytes)]
         return choose_rewrite(files)
 
     async def _rewrite_all(self) -> None:
@@ -117,7 +121,8 @@ class Rewriter:
         store = self._kv_machine.store
         sweeper = self._kv_machine.sweeper
         floor = store.floor
-        store.pin(floor)  # or frequent compactions could prolong the sweep indefinitely
+        # Without this pin, frequent compactions could prolong the sweep indefinitely.
+        store.pin(floor)
         try:
             while not (self.job.is_stopped or store.is_replaced):
                 if sweeper.is_swept:
@@ -134,10 +139,14 @@ class Rewriter:
         states = [source.state(source.end) for source in sources]
         size_bytes = sum(source.retained_bytes for source in sources)
         # An estimate is enough, because each append checks the room again.
-        index_bytes = sum(s.index_bytes * s.retained_bytes // max(1, s.size_bytes) for s in sources)
-        room_bytes = size_bytes + index_bytes + spare_bytes if size_bytes else 0
+        index_bytes = sum(
+            source.index_bytes * source.retained_bytes // max(1, source.size_bytes)
+            for source in sources
+        )
+        room_bytes = (size_bytes + index_bytes + spare_bytes) if size_bytes else 0
         writer = FileWriter(self._directory)
-        pinned = store.pin_changes()  # so that the dead marks in `states` stay complete
+        # The pin keeps versions from being discarded, so the dead marks in `states` stay complete.
+        pinned = store.pin_changes()
         try:
             is_complete = await to_thread(self._copy, states, writer, room_bytes)
         except OSError:
@@ -145,7 +154,11 @@ class Rewriter:
             raise
         except _SourceError as error:
             writer.discard()
-            self._skipped |= {s.number: s.dead_bytes for s in sources if s.number == error.number}
+            self._skipped |= {
+                source.number: source.dead_bytes
+                for source in sources
+                if source.number == error.number
+            }
             log.warning("%s; the space of its compacted versions is not released yet", error)
             return
         finally:
@@ -155,7 +168,8 @@ class Rewriter:
             self.rewritten_bytes += size_bytes
             for source in sources:
                 self.freed_bytes += source.dead_bytes
-                source.hold = None  # the traceback of an earlier attempt may still refer to it
+                # Release the file now, because an earlier traceback may keep `source` alive.
+                source.hold = None
                 self._skipped.pop(source.number, None)
                 if source.damage:
                     self._report_repair(source)

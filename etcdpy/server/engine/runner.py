@@ -81,9 +81,10 @@ class EngineRunner:
         self._callbacks = callbacks
         self._cache_bytes = cache_bytes
         self._capturing: HeldFiles | None = None  # the files of the snapshot being taken
-        self._has_old_snapshots = storage.snapshot_meta().index > 0  # possibly
+        # Any existing snapshot may be in the old format, until `_finish_migration` has checked.
+        self._has_old_snapshots = storage.snapshot_meta().index > 0
         self._migration_due_s = 0.0
-        self._keeps_buffers = False  # until reads go beyond the value cache
+        self._keeps_buffers = False  # becomes true after the first miss of the value cache
         self._attach()
 
     def _attach(self) -> None:

@@ -55,7 +55,7 @@ class DiskChecker:
                 size = sum(table.sizes) + CHECKSUM_BYTES * len(table.sizes)
                 data = directory.read(versions_name(state.number), offset, size)
                 damaged = find_damaged(state.number, offset, data, table)
-                del data  # the pause is much longer than the step
+                del data  # frees the memory before the pause, which is much longer than the step
                 yield damaged
                 offset += size
 
@@ -80,7 +80,8 @@ class DiskChecker:
         path, header, offset = segment
         try:
             with opened(self._files, path) as handle:
-                if decode_segment_header(self._files.read(handle, 0, offset), path)[0] != header:
+                stored_header = decode_segment_header(self._files.read(handle, 0, offset), path)[0]
+                if stored_header != header:
                     raise DamagedStoreError(f"{path}: it has the header of another segment")
                 size = STEP_BYTES
                 while offset < end:

@@ -74,15 +74,16 @@ class IncomingVersions:
         self._directory = directory
         self._writer = FileWriter(directory)
         self._first: int | None = None  # the revision in the START row
-        self._has_manifest = False  # whether the START row announced that format
-        self._reader: ShipmentReader | None = None  # from the TOTALS row on
+        self._has_manifest = False  # whether the START row announced the format with a manifest
+        self._reader: ShipmentReader | None = None  # None until the TOTALS row has arrived
 
     def filter_rows(self, block: PackedRows) -> PackedRows | None:
         """Return a block without the sender's manifest, or None if nothing else is in it.
 
         Raises: ValueError for malformed rows; NoSpaceError; FatalError on a disk error.
         """
-        if block.machine != NUMBER or (self._first is not None and not self._has_manifest):
+        is_old_format = self._first is not None and not self._has_manifest
+        if block.machine != NUMBER or is_old_format:
             return block
         try:
             rows = unpack_rows(block)

@@ -44,7 +44,7 @@ class QueueWriter:
         self._kv_machine = kv_machine
         self._directory = directory
         self._level = level
-        self._retry_s = 0.0  # set while versions stay in memory after a failed write
+        self._retry_s = 0.0  # when to retry a failed write, or 0 unless the last write has failed
 
     @property
     def is_behind(self) -> bool:
@@ -70,7 +70,7 @@ class QueueWriter:
         while queue.first < end and not store.is_replaced:
             if self.job.is_stopped:
                 raise EtcdError(RAFT_INTERNAL, STOPPED)
-            if self._retry_s > retry_s:
+            if self._retry_s > retry_s:  # a write has failed since this call began
                 raise NoSpaceError("not enough disk space for the version files")
             self.job.start()
             await sleep(_POLL_S)
@@ -94,7 +94,8 @@ class QueueWriter:
             try:
                 await to_thread(self._directory.check_room, needed_bytes)
             except OSError:
-                if self._level() < V3_ENGINE:  # above, no snapshot needs the room
+                # The level may have risen meanwhile. Then no snapshot needs that much room.
+                if self._level() < V3_ENGINE:
                     raise
         batch = engine.next_batch()
         if batch is None:
