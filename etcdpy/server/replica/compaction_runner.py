@@ -38,10 +38,9 @@ class CompactionRunner:
         pause_s: float = 0.0,
     ) -> None:
         """`later` is the loop's `call_later`. A size or pause of 0 or less selects the default."""
-        is_set = slice_changes > 0
-        self._slice_changes = (
-            min(slice_changes, 100 * CHANGES_PER_SLICE) if is_set else CHANGES_PER_SLICE
-        )
+        if slice_changes <= 0:
+            slice_changes = CHANGES_PER_SLICE
+        self._slice_changes = min(slice_changes, 100 * CHANGES_PER_SLICE)
         self._pause_s = pause_s if pause_s > 0 else PAUSE_S
         self._kv_machine = kv_machine
         self._later = later
@@ -63,9 +62,8 @@ class CompactionRunner:
             self._compacted = revision
             event = "compact tree index"
             log.info("%s at %d", event, revision, extra=fields(event, revision=revision))
-            if (
-                self._timer is None and self._kv_machine.sweeper.is_done
-            ):  # there is nothing to remove
+            # If there is nothing to remove, no sweep will log the end of this compaction.
+            if self._timer is None and self._kv_machine.sweeper.is_done:
                 self._log_end(0)
         self.resume()
         self._check_cache()

@@ -32,12 +32,12 @@ class DbSize:
     def in_use(self) -> int:
         """The current size in whole pages. It is never less than the size of an empty database."""
         size_bytes = self._kv_machine.store.size_bytes - self._kv_machine.sweeper.held_bytes
-        pages = -(-size_bytes // _PAGE_BYTES)
+        pages = (size_bytes + _PAGE_BYTES - 1) // _PAGE_BYTES
         return max(EMPTY_BYTES, pages * _PAGE_BYTES)
 
     def fits_quota(self, cost: int, quota: int) -> bool:
         """Return whether `cost` more bytes fit into the quota. Every write calls this."""
-        # No rounding adds more than EMPTY_BYTES, so a store that is far from its quota skips it.
+        # Rounding adds at most EMPTY_BYTES, so a store that is far from its quota skips `in_use`.
         store = self._kv_machine.store
         is_far = store.written_bytes - store.dropped_bytes + cost + EMPTY_BYTES < quota
         return is_far or self.in_use + cost < quota or not self._kv_machine.sweeper.is_size_known

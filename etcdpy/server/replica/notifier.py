@@ -25,7 +25,7 @@ class Notifier:
 
     def __init__(self, hub: WatchHub) -> None:
         self._hub = hub
-        self._late: deque[Watcher] = deque()  # those that are marked `is_late`
+        self._late: deque[Watcher] = deque()  # the watchers that wait for a time slice
 
     def notify(self) -> None:
         """Wake the owners of the watchers that received events from the last command."""
