@@ -55,11 +55,10 @@ def load_bindings(data_dir: DataDir, storage: Storage, tree: Tree) -> Bindings:
     records, is_damaged = read_records(data_dir.files, data_dir.path, data_dir.store_id)
     records = records or Records(AdmissionState.WAITING, {})
     hard_state, meta = storage.initial_state()
-    if records.admission is AdmissionState.WAITING and not is_blank(
-        hard_state.term, AdmissionState.WAITING
-    ):
+    is_waiting = records.admission is AdmissionState.WAITING
+    if is_waiting and not is_blank(hard_state.term, AdmissionState.WAITING):
         records = records._replace(admission=AdmissionState.ADMITTED)
-    elif records.admission is AdmissionState.WAITING and meta.index:
+    elif is_waiting and meta.index:
         records = records._replace(admission=AdmissionState.RESTORED)
     if is_damaged:
         path = join(data_dir.path, PEERS_NAME)
@@ -73,9 +72,8 @@ def load_bindings(data_dir: DataDir, storage: Storage, tree: Tree) -> Bindings:
 def read_founders(storage: Storage, bindings: Bindings) -> tuple[Member, ...]:
     """Return the initial members in a waiting store's log. There are none in a joiner's."""
     entries: list[Entry] = []
-    while (
-        bindings.records.admission is AdmissionState.WAITING and len(entries) < storage.last_index()
-    ):
+    is_waiting = bindings.records.admission is AdmissionState.WAITING
+    while is_waiting and len(entries) < storage.last_index():
         entries += storage.entries(len(entries) + 1, storage.last_index() + 1, ENTRY_BYTES_MAX)
     changes = [decode_conf_change(entry.data) for entry in entries]
     return tuple(Member(change.member_id, peer_urls_of(change)) for change in changes)

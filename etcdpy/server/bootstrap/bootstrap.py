@@ -104,7 +104,8 @@ class InitialState(NamedTuple):
     has_v2_quota: bool = True  # as in `Identity`
     # The highest feature level that this member announces to its peers; at least `level`.
     level_max: int = LATEST
-    actions: tuple[tuple[Action, str], ...] = ()  # that produced this state, for the journal
+    # The actions that produced this state. They are recorded in the journal.
+    actions: tuple[tuple[Action, str], ...] = ()
 
 
 async def start_up(
@@ -258,9 +259,9 @@ def create(identity: "Identity", data_dir: DataDir, limits: Limits) -> InitialSt
         storage,
         new_bindings(data_dir, tree),
         tree,
-        {},
-        [],
-        LEVEL_V2,
+        states={},
+        held_files=[],
+        level=LEVEL_V2,
         is_new=True,
         has_v2_quota=identity.has_v2_quota,
     )
@@ -272,7 +273,8 @@ def create_placed(placement: Placement, data_dir: DataDir, limits: Limits) -> In
     data_dir.plan_store_id(store_id)
     data_dir.plan_creation(is_alone=len(members) == 1)
     if cluster_id:
-        start = create(Identity(member_id, cluster_id, True, has_v2_quota), data_dir, limits)
+        identity = Identity(member_id, cluster_id, is_joiner=True, has_v2_quota=has_v2_quota)
+        start = create(identity, data_dir, limits)
         return start._replace(remotes=tuple(member for member in members if member.id != member_id))
     plan = NewCluster(member_id, tuple(sorted(members, key=lambda member: member.id)))
     start = create(Identity(member_id, plan.cluster_id), data_dir, limits)
@@ -344,7 +346,8 @@ class Identity(NamedTuple):
         """
         try:
             member_id, cluster_id, *others = msgpack.unpackb(metadata)
-            is_joiner, has_v2_quota = [*map(bool, others), False, False][:2]
+            is_joiner = len(others) > 0 and bool(others[0])
+            has_v2_quota = len(others) > 1 and bool(others[1])
             return cls(int(member_id), int(cluster_id), is_joiner, has_v2_quota)
         except (ValueError, TypeError) as error:
             raise FatalError(

@@ -63,7 +63,8 @@ def warn_if_restored_for_another_user(layout: Layout) -> None:
     """Warn if root has created a store in a directory of another user, who cannot open it."""
     if os.geteuid() != 0:
         return
-    for path in filter(None, layout):
+    directories = [path for path in layout if path]
+    for path in directories:
         with suppress(OSError):
             for place in (path, os.path.dirname(os.path.abspath(path))):
                 status = os.stat(place)
@@ -97,7 +98,7 @@ def _describe_denial(layout: Layout, denied: str) -> str:
     """Say what keeps this process from changing the store's path `denied`, or return ""."""
     path = Path(os.path.abspath(denied))
     roots = [os.path.abspath(root) for root in layout if root]
-    is_related = any(path.is_relative_to(r) or Path(r).is_relative_to(path) for r in roots)
+    is_related = any(path.is_relative_to(root) or Path(root).is_relative_to(path) for root in roots)
     obstacle = find_obstacle(path) if is_related else None
     if obstacle is None:
         return ""
@@ -117,8 +118,10 @@ def _chown_command(user_id: int, group_id: int, layout: Layout) -> str:
 def _arguments_of(layout: Layout) -> str:
     """Return the store's directories for a recursive command, which does not follow links."""
     inner = (os.path.join(layout.path, MEMBER_NAME), *layout.legacy_directories)
-    paths = [path for path in layout if os.path.exists(path)] + list(filter(os.path.islink, inner))
-    return shlex.join(dict.fromkeys(map(os.path.realpath, paths)))
+    paths = [path for path in layout if os.path.exists(path)]
+    paths += [path for path in inner if os.path.islink(path)]
+    distinct_paths = dict.fromkeys(map(os.path.realpath, paths))  # an ordered set
+    return shlex.join(distinct_paths)
 
 
 def _mode_of(path: str) -> int | None:

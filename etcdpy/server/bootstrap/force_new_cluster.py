@@ -47,7 +47,7 @@ _ALL_BYTES = 1 << 62
 
 
 class Forced(NamedTuple):
-    """What makes a log that of a one-member cluster. The entries may replace the log's end."""
+    """The writes that turn a log into that of a one-member cluster. They may replace its end."""
 
     hard_state: HardState
     entries: list[Entry]
@@ -62,7 +62,8 @@ def force_new_cluster(storage: Storage, tree: Tree, member_id: int) -> None:
     Raises: ConfigError if this member's removal is committed; FatalError if the disk fails.
     """
     forced = plan_forced(storage, tree, member_id)
-    if forced.entries or forced.hard_state.commit > storage.initial_state()[0].commit:
+    hard_state, _ = storage.initial_state()
+    if forced.entries or forced.hard_state.commit > hard_state.commit:
         storage.write(*forced)
         storage.mark_persisted(*forced)
 
@@ -75,7 +76,7 @@ def plan_forced(
     committed = read_log(storage, meta.index + 1, hard_state.commit + 1)
     known = [entry for entry in committed if entry.kind == EntryKind.CONF_CHANGE]
     tail = list(read_log(storage, hard_state.commit + 1, storage.last_index() + 1))
-    if member_id in removed_ids(tree) or any(_is_removal_of(member_id, e) for e in known):
+    if member_id in removed_ids(tree) or any(_is_removal_of(member_id, entry) for entry in known):
         raise ConfigError(
             f"member {member_id:x} was removed from its cluster, and its ID cannot be reused:"
             " start from another member's data directory"
@@ -83,7 +84,8 @@ def plan_forced(
     # Entries can only be overwritten by entries of a later term.
     term = hard_state.term + 1
     added = _without_removal_of(member_id, tail, term)
-    kept = [*known, *tail[: len(tail) - len(added)], *added]
+    unchanged_tail = tail[: len(tail) - len(added)]
+    kept = [*known, *unchanged_tail, *added]
     changes = _changes_to_one(_members_after(meta.conf, kept), member_id, reason)
     added += [
         Entry(term, index, EntryKind.CONF_CHANGE, encode_conf_change(change))
@@ -113,6 +115,7 @@ def _may_have_timeline(storage: Storage, tree: Tree) -> bool:
     for entry in read_log(storage, storage.snapshot_meta().index + 1, storage.last_index() + 1):
         data = entry.data
         is_normal = entry.kind == EntryKind.NORMAL
+        # The header's last byte names the state machine. The search for the path saves decoding.
         if is_normal and BACKUP_TIMELINE in data and data[HEADER_BYTES - 1] == TREE_MACHINE:
             command = decode(data[HEADER_BYTES:])
             if command.path == BACKUP_TIMELINE:

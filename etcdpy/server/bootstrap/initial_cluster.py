@@ -35,7 +35,7 @@ class Placement(NamedTuple):
 
     store_id: bytes
     member_id: int
-    cluster_id: int  # 0 if `members` found a new cluster
+    cluster_id: int  # 0 if `members` are the founders of a new cluster
     members: tuple[Member, ...]
     has_v2_quota: bool
 
@@ -143,7 +143,9 @@ def _token(config: Config) -> str:
 
 async def discover(config: Config, alone: NewCluster) -> NewCluster:
     """Register with the discovery service and return the whole cluster. Raises: ConfigError."""
-    pairs = sorted(f"{m.name}={url}" for m in alone.initial_members for url in m.peer_urls)
+    pairs = sorted(
+        f"{member.name}={url}" for member in alone.initial_members for url in member.peer_urls
+    )
     own = ",".join(pairs)
     if config.discovery_token:
         discovered = await v3_discovery.join_v3_cluster(config, alone.local_id, own)

@@ -64,9 +64,8 @@ class RunningCluster:
     is_etcdpy: bool = True  # False if the response came from etcd itself
     url: str = field(default="", compare=False)  # the peer URL that responded
     has_v2_quota: bool = field(default=False, compare=False)  # as in `bootstrap.Identity`
-    level: int = field(
-        default=LEVEL_V2, compare=False
-    )  # the feature level, if the member reports it
+    # The cluster's feature level, if the member reports it.
+    level: int = field(default=LEVEL_V2, compare=False)
 
     def __str__(self) -> str:
         """Format the cluster as in etcd's error messages."""
@@ -113,6 +112,7 @@ async def _fetch_descriptions(urls: Sequence[str], tls: ClientTls | None) -> lis
         if not clusters[url].members or deadline.expired():
             return
         if _count_agreeing(clusters[url], clusters.values()) >= majority(len(urls)):
+            # A majority agrees, so let the deadline expire now, which cancels the other requests.
             deadline.reschedule(running_loop().time())
         elif deadline.when() is None:
             deadline.reschedule(running_loop().time() + BOOTSTRAP_TIMEOUT_S)
@@ -235,8 +235,11 @@ async def check_compatible(
     others = [member for member in running.members if member.id != local_id]
     async with PeerClient(tls) as client:
         versions = await asyncio.gather(*(_fetch_version(client, other) for other in others))
-    compatible = [_is_compatible(*pair) for pair in zip(others, versions, strict=True)]
-    if False in compatible or True not in compatible:
+    verdicts = [
+        _is_compatible(member, version) for member, version in zip(others, versions, strict=True)
+    ]
+    known_verdicts = [verdict for verdict in verdicts if verdict is not None]
+    if not known_verdicts or not all(known_verdicts):
         raise ConfigError("incompatible with current running cluster")
 
 
@@ -296,7 +299,14 @@ async def _fetch_cluster(client: PeerClient, url: str, timeout_s: float) -> Runn
     if cluster_id is None:
         raise _InvalidMemberListError("could not parse the cluster ID from cluster res")
     level = parse_level(headers.get(CLUSTER_LEVEL, ""))
-    return RunningCluster(cluster_id, members, PROTOCOL in headers, url, V2_QUOTA in headers, level)
+    return RunningCluster(
+        cluster_id,
+        members,
+        is_etcdpy=PROTOCOL in headers,
+        url=url,
+        has_v2_quota=V2_QUOTA in headers,
+        level=level,
+    )
 
 
 def _parse_members(content: Any) -> tuple[Member, ...]:

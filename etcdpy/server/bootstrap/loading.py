@@ -106,11 +106,12 @@ def _was_restored(data_dir: DataDir, choice: RecoveryPoint) -> bool:
             machine = entry.data[HEADER_BYTES - 1]
             if machine == KEYS:
                 return True
-            level = (
-                decode_upgrade(entry.data[HEADER_BYTES:]).level if machine == LEVEL else LEVEL_V2
-            )
+            if machine != LEVEL:
+                continue
+            level = decode_upgrade(entry.data[HEADER_BYTES:]).level
             if level > LEVEL_V2:  # an upgrade to level 1 is a no-op
-                # If the first upgrade goes beyond an earlier format, no entry led to that format.
+                # If the first upgrade goes beyond the earlier release's format, no entry has led to
+                # that format, so a restore must have.
                 return level > legacy_version
     # Receiving a snapshot also upgrades the format version, before the snapshot replaces the log. A
     # member that was stopped at that moment either has an empty log or still has the received file.

@@ -24,7 +24,8 @@ from etcdpy.store.disk.files import OsFiles
 
 log = logging.getLogger("etcdpy.etcdmain")
 
-#: A data directory with any other name below this one may be a copy that the operator keeps there.
+#: Only an inner data directory with this name prevents a start. One with any other name may be a
+#: copy that the operator keeps there.
 _USUAL_NAME: Final = "data"
 
 
@@ -54,7 +55,7 @@ def warn_if_nested(path: str) -> None:
     path = abspath(path)
     if outer := _find_outer(path):
         log.warning("%s is inside the data directory %s, whose data it does not use", path, outer)
-    with suppress(OSError):  # opening the directory reports it
+    with suppress(OSError):  # the error is reported later, when the data directory is opened
         for name in OsFiles().list_names(path):
             if not name.startswith(".") and has_store(inner := join(path, name)):
                 log.warning(

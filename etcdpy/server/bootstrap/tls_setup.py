@@ -58,8 +58,10 @@ def build_peer_tls(config: Config) -> tuple[ServerTls | None, ClientTls]:
     _warn_of_plaintext(urls, settings, "peer", "peer-")
     _warn_of_unenforced(urls, _files_for_peers(config), settings, "peer")
     _check_certificate_for(urls, settings)
-    own = settings, config.peer_client_cert_file, config.peer_client_key_file
-    dialing = ClientTls(_with_client_cert(*own))
+    dialing_settings = _with_client_cert(
+        settings, config.peer_client_cert_file, config.peer_client_key_file
+    )
+    dialing = ClientTls(dialing_settings)
     dialing.source_address = config.peer_source_address
     if settings.is_empty:
         return None, dialing
@@ -116,13 +118,17 @@ def build_proxy_tls(config: Config) -> ProxyTls:
     _check_ciphers(config.cipher_suites)
     peers = _files_for_peers(config)._replace(is_self_signed=config.peer_auto_tls)
     clients = _files_for_clients(config)
-    own = config.client_cert_file, config.client_key_file
-    dialing = peers if clients.is_empty else _with_client_cert(clients, *own)
+    if clients.is_empty:
+        dialing = peers
+    else:
+        dialing = _with_client_cert(clients, config.client_cert_file, config.client_key_file)
     # These restrict the proxy's own clients or the peer URLs, not the members' client URLs.
     dialing = dialing._replace(crl_file="", allowed_cn="", allowed_hostname="")
     to_clients = ClientTls(dialing._replace(is_self_signed=config.auto_tls))
-    own = config.peer_client_cert_file, config.peer_client_key_file
-    to_peers = ClientTls(_with_client_cert(peers, *own))
+    dialing_peers = _with_client_cert(
+        peers, config.peer_client_cert_file, config.peer_client_key_file
+    )
+    to_peers = ClientTls(dialing_peers)
     urls = config.client_urls
     is_needed = any(map(_is_tls, urls))
     if config.auto_tls and is_needed:
@@ -247,7 +253,9 @@ def _warn_of_unenforced(
         f"--{prefix}trusted-ca-file": given.trusted_ca_file if used.is_self_signed else "",
     }
     flags = " and ".join(flag for flag, value in values.items() if value)
-    for url in urls if flags else ():
+    if not flags:
+        return
+    for url in urls:
         if not _is_tls(url):
             remedy = "use https://"
         elif used.is_self_signed:

@@ -44,10 +44,11 @@ async def find_difference(one: Sequence[str], other: Sequence[str], deadline_s: 
     if sorted(one) == sorted(other):
         return ""
     try:
-        resolved = [sorted([await _resolve(u, deadline_s) for u in urls]) for urls in (one, other)]
+        one_resolved = [await _resolve(url, deadline_s) for url in one]
+        other_resolved = [await _resolve(url, deadline_s) for url in other]
     except UnresolvedError as error:
         return str(error)
-    for first, second in zip(*resolved, strict=True):
+    for first, second in zip(sorted(one_resolved), sorted(other_resolved), strict=True):
         if first != second:
             return f"resolved urls: {go_quote(first)} != {go_quote(second)}"
     return ""

@@ -84,10 +84,8 @@ def writes_of(store: Store, commands: Sequence[Command]) -> list[Write]:
             leases[request.id] = False if is_permitted else None
         if isinstance(request, PutRequest | DeleteRangeRequest | TxnRequest | LeaseRevoke):
             operations = list(_all_operations(request))
-            named = {
-                operation.lease for operation in operations if isinstance(operation, PutRequest)
-            } - {0}
-            known = {id_: leases.get(id_, False) for id_ in named}
+            puts = [operation for operation in operations if isinstance(operation, PutRequest)]
+            known = {put.lease: leases.get(put.lease, False) for put in puts if put.lease}
             writes.append(Write(request, operations, is_permitted, known))
     return writes
 
@@ -108,7 +106,7 @@ def effect_of(write: Write, store: Store) -> Effect:
             has_lease = write.has_lease.get(operation.lease, True)
             encoded_kv = _encode_put(operation, previous, revision)
             if encoded_kv is None or has_lease is False:
-                return Effect([], True)
+                return Effect([], is_certain=True)
             is_certain = is_certain and bool(has_lease)
             changed[key] = encoded_kv
             changes.append(encoded_kv)
@@ -223,4 +221,5 @@ def _deleted_by(
         return []
     keys = set(map(key_of, store.live.page(interval.low, interval.high, _ALL_KEYS)))
     keys |= {key for key in changed if key in interval}
-    return sorted(key for key in keys if changed.get(key, b"") is not None)
+    already_deleted = {key for key, version in changed.items() if version is None}
+    return sorted(keys - already_deleted)

@@ -76,9 +76,10 @@ def repair_snapshot(data_dir: DataDir, restorers: Restorers) -> Repair:
             if encoded_kv is None:
                 commands = _v3_commands(read_entries(files, kept_log, candidate.index))
                 encoded_kv = find_lost_change(timeline, commands, _VERSION_BYTES_MIN)
-            if encoded_kv is not None and _rewrite(
+            is_repaired = encoded_kv is not None and _rewrite(
                 snapshots, reader, position, encoded_kv, restorers
-            ):
+            )
+            if is_repaired:
                 log.warning(
                     "repaired snapshot %s: recovered revision %d, which an earlier release had"
                     " left out",
