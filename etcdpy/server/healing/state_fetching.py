@@ -111,7 +111,8 @@ class StateFetcher:
         with suppress(ConfigError):  # a member that has data ignores an invalid flag
             self._learn(url for urls in config.initial_cluster_urls().values() for url in urls)
         self._learn(config.join)
-        # The failed load has left nothing that holds the old files, and may have cached repairs.
+        # After the failed load, nothing holds the old version files. Hold them here, so that they
+        # are not removed as unused, and drop any repairs that the load has left in memory.
         versions = data_dir.versions
         self._old_files = [versions.hold(number) for number in versions.list_numbers()]
         versions.rebuilt.clear()
@@ -125,9 +126,9 @@ class StateFetcher:
         """Make the store loadable, and return what was done. Raises: NoDonorError, FatalError."""
         loop = running_loop()
         delay_s = RETRY_MIN_S
-        began_s = loop.time()
+        patience_from_s = loop.time()  # `_check_hope` counts the wait from this time
         thinner = LogThinner()
-        log_at_s = began_s + LISTEN_S
+        log_at_s = patience_from_s + LISTEN_S
         async with PeerClient(tls, _LIMITS.dial_timeout_s) as client:
             while True:
                 errors: dict[str, PeerError] = {}
@@ -139,11 +140,13 @@ class StateFetcher:
                     cause = f"the disk of {self._data_dir.path} has no room for a peer's snapshot"
                     self.waiting.report(f"{cause} ({error}); {_FULL_REMEDY}")
                     delay_s = RETRY_FULL_S
-                    began_s = loop.time() + RETRY_FULL_S
+                    # The wait for a peer starts again, but only after the pause.
+                    patience_from_s = loop.time() + RETRY_FULL_S
                 else:
                     reasons = "; ".join(f"{url}: {error}" for url, error in errors.items())
                     reasons = reasons or "no peer has connected"
-                    self._check_hope(list(errors.values()), reasons, loop.time() - began_s)
+                    waited_s = loop.time() - patience_from_s
+                    self._check_hope(list(errors.values()), reasons, waited_s)
                     self.waiting.report(
                         f"the member waits for a peer's snapshot ({reasons}); {_REMEDY}"
                     )
@@ -220,7 +223,8 @@ class StateFetcher:
             free_bytes = self._data_dir.files.available_bytes(self._data_dir.snapshots_path)
         if free_bytes < ROOM_BYTES_MIN:  # the writes below would be fatal
             raise NoSpaceError(f"{free_bytes} bytes are free")
-        # New version files may get the numbers of missing ones, so no old snapshot may load now.
+        # A new version file may get the number of a missing one that an old snapshot names. The
+        # marker keeps a restart from loading that snapshot with the wrong file.
         write_rebuild(self._data_dir, self._rebuild._replace(peer_urls=tuple(self._urls)))
         self._incoming = IncomingVersions(self._data_dir.versions)
         writer = self._log.snapshots.begin_received()
