@@ -91,7 +91,10 @@ class Files(Protocol):
         """Rename a file, replacing `target` if it exists. This is atomic across directories too."""
 
     def can_move(self, source: str, target: str) -> bool:
-        """Return whether directory `source` is no link and is on the same mount as `target`."""
+        """Return whether the directory `source` is on the same mount as the directory `target`.
+
+        The result is False if `source` is a symbolic link.
+        """
 
     def rmdir(self, path: str) -> None:
         """Remove an empty directory."""
@@ -295,7 +298,7 @@ def find_scarce_inodes(path: str) -> int | None:
     # A negative count means "unknown" or "unlimited". CephFS reports -1.
     if not 0 <= free_count < scarce_count:
         return None
-    # Some FUSE mounts always report 0, which only an attempt can tell from a real shortage.
+    # Some FUSE mounts always report 0 free inodes. Creating a file shows whether that is true.
     if free_count == 0 and _can_create_file(path):
         return None
     return free_count
@@ -316,8 +319,10 @@ def _can_create_file(directory: str) -> bool:
 def disk_error(action: str, path: str, error: OSError) -> FatalError:
     """Return the fatal error "cannot `action` `path`: reason" for an OSError."""
     reason = reason_of(error)
-    if is_out_of_space(error) and find_scarce_inodes(parent(str(error.filename or path))) == 0:
-        reason += " (no free inodes: see 'df -i', and delete files outside the data directory)"
+    if is_out_of_space(error):
+        directory = parent(str(error.filename or path))
+        if find_scarce_inodes(directory) == 0:
+            reason += " (no free inodes: see 'df -i', and delete files outside the data directory)"
     return FatalError(f"cannot {action} {path}: {reason}")
 
 
