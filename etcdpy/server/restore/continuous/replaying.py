@@ -81,7 +81,7 @@ def download_segments(
 
 
 def limit_of(segment: Segment, point: Point) -> int:
-    """Return the last index of a segment that `point` allows, or one before the segment if none."""
+    """Return the last index of a segment that `point` allows, or some earlier index if none."""
     if point.axis is Axis.TIME:
         return max((mark for time_ms, mark in segment.marks if time_ms <= point.value), default=0)
     last = segment.entries[-1].index
