@@ -26,7 +26,7 @@ class ProgressState(IntEnum):
     SNAPSHOT = 2
 
 
-# Looking a member up in its enum costs as much as a function call.
+# These aliases are for speed: evaluating `ProgressState.PROBE` costs as much as a function call.
 PROBE: Final = ProgressState.PROBE
 REPLICATE: Final = ProgressState.REPLICATE
 
@@ -114,7 +114,9 @@ class Progress:
     probe_bytes: int = 0  # in PROBE: the size of the entries in the last probe
     reading: int = 0  # the first index being read from disk for this member, 0 for none
     commit_sent: int = 0  # the highest commit index sent to the member
-    checked_tick: int = -1  # State.ticks when an empty append last checked for lost ones
+    # `State.ticks` at the last heartbeat response that found the member behind. In REPLICATE, it
+    # limits the empty appends that detect lost appends to one per tick.
+    checked_tick: int = -1
 
     @property
     def is_paused(self) -> bool:
@@ -191,6 +193,8 @@ class Progress:
             return True
         if self.next - 1 != rejected:
             return False
+        # Go back to just after `candidate`, and at least one entry, but resend nothing up to
+        # `match`.
         self.next = max(min(rejected, candidate + 1), self.match + 1)
         self.is_probe_sent = False
         return True

@@ -20,8 +20,9 @@ discard the pump and create a new one from the recovered storage.
 Applying an entry may take several event loop iterations. While an entry is unfinished, the caller
 passes the index before it to `applied`, and each `begin` returns that entry and the later entries
 again. All other work continues meanwhile. A received snapshot supersedes the unfinished entry.
-While a Persist runs, `resume` returns the rest of the Apply that followed it. That has the same
-effect as if that Apply had got further, because no message is stepped in between.
+While a Persist runs, the caller may call `resume` to get an Apply with the unfinished entries. This
+is safe because the core receives no message meanwhile: the effect is the same as if the previous
+Apply had applied more entries.
 """
 
 from collections.abc import Collection, Sequence
@@ -122,7 +123,7 @@ class Pump:
 
     @property
     def has_work(self) -> bool:
-        """Whether `begin` would return any action for an empty batch, and it is worth calling."""
+        """Whether `begin` can make progress without input. False while the applier is blocked."""
         if self._applying:
             return not self._is_blocked
         return self.core.has_ready
@@ -177,6 +178,7 @@ class Pump:
         self.is_persisting = False
         self.core.persisted(ready)
         actions: list[Action] = []
+        # `_applying` holds the unfinished entries, if any. The next `begin` returns those.
         self._finish(ready, actions, must_apply=must_apply and not self._applying)
         return actions
 
@@ -186,7 +188,8 @@ class Pump:
         """Record that an Apply finished the entries up to `index`, and return the next actions.
 
         `index` is that of the last fully applied entry. The configuration changes at the indexes in
-        `rejected` have no effect. With `is_blocked`, the other entries do not count for `has_work`.
+        `rejected` have no effect. `is_blocked` means that the unfinished entries are waiting for
+        the disk, so `has_work` and `can_resume` are false while they do.
         """
         applying = self._applying
         self._is_blocked = is_blocked

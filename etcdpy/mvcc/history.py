@@ -43,9 +43,8 @@ class History:
             distance = serial - previous
             block[serial & _MASK] = (outer << _OUTER_SHIFT) | (distance << 2) | (link & 3)
         else:
-            outer = (
-                link >> 1
-            )  # without its lowest flag, a link is a pointer to the previous version
+            # Without its lowest flag, a link is a pointer to the previous version.
+            outer = link >> 1
             block[serial & _MASK] = (outer << _OUTER_SHIFT) | (link & 3)
 
     def add_all(self, serial: int, links: list[int]) -> None:

@@ -66,6 +66,7 @@ class Deployment:
 
     def start(self) -> None:
         """Start the members, and return when they are ready. Raises: ConfigError, ServerError."""
+        # Starting a running deployment does nothing, and starting a stopped one is an error.
         if self._members is not None or self._is_stopped:
             self._get_members()  # raises if the deployment has been stopped
             return

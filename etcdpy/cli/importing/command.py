@@ -87,7 +87,7 @@ def _import_files(invocation: Invocation) -> int:
 
 
 def _check_apart(config: Config, sources: list[Path]) -> None:
-    """Raise ConfigError if the new member would write into a source directory or around it."""
+    """Raise ConfigError if the data or WAL directory is, contains or is in a source directory."""
     for flag, value in (("--data-dir", config.data_dir), ("--wal-dir", config.wal_dir)):
         new = Path(value).resolve()
         for source in sources:

@@ -48,7 +48,8 @@ class _Resolution:
     def __init__(self, step_s: int, kept_s: int) -> None:
         self.step_ms = step_s * 1000
         self.steps: deque[Step] = deque(maxlen=kept_s // step_s + 1)
-        self.current = Interval()  # lacks the steps in progress of the finer resolutions
+        # The step in progress. Usage in a finer resolution is added only when its step there ends.
+        self.current = Interval()
         self.began_ms = 0
 
 
@@ -72,7 +73,8 @@ class Past:
             began_ms = wall_ms - wall_ms % resolution.step_ms
             if began_ms == resolution.began_ms:
                 break
-            # The next step begins first, so that a step that cannot be packed fails only once.
+            # Start the next step before packing the ended one. If `_pack` raises, the ended step is
+            # then dropped, instead of failing again in every later call.
             ended = resolution.current
             time_ms = resolution.began_ms
             resolution.current = Interval()
@@ -113,7 +115,10 @@ def choose_step_s(age_ms: int) -> int:
 
 
 class StepSum:
-    """Adds up steps. A row's watchers are the most that were open at the end of a step."""
+    """Adds up the usage of several steps.
+
+    Watchers are not summed: each client or prefix gets its highest count at the end of any step.
+    """
 
     def __init__(self) -> None:
         self._history: list[Second] = []

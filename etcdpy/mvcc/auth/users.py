@@ -50,7 +50,7 @@ class Login(NamedTuple):
 
     digest: bytes
     user: bytes
-    index: int  # type: ignore[assignment]  # as in base.machine.Place
+    index: int  # type: ignore[assignment]  # hides tuple.index
     term: int
 
 

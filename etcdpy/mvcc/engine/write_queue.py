@@ -7,7 +7,10 @@ from etcdpy.mvcc.engine.version_file import Run
 
 
 class QueuedBatch:
-    """Versions with consecutive serial numbers from `first` on. A discarded one is left empty."""
+    """Versions with consecutive serial numbers, starting at `first`.
+
+    A discarded version keeps its position in `versions`, as empty bytes.
+    """
 
     __slots__ = ("entries", "first", "links", "size_bytes", "sub_revisions", "versions")
 

@@ -23,7 +23,9 @@ def listed_urls(config: Config) -> set[str]:
     with suppress(ConfigError):  # a member that has data ignores an invalid flag
         # An unset --initial-cluster lists only this member, possibly at the default URL.
         listed = config.initial_cluster_urls()
-        urls.update(url for name in listed if name != config.name for url in listed[name])
+        for name, member_urls in listed.items():
+            if name != config.name:
+                urls.update(member_urls)
     return urls.difference(config.initial_advertise_peer_urls)
 
 
@@ -33,14 +35,15 @@ class Finder:
     def __init__(self, config: Config, transport: PeerTransport) -> None:
         self._transport = transport
         self._urls = listed_urls(config)
-        self._name_url = ""  # the only URL in --join, whose name may have several addresses
+        # If --join has just one URL, its host name may resolve to the addresses of several members.
+        self._sole_join_url = ""
         self._expand: Callable[[str], Awaitable[dict[str, str]]] | None = None
         if len(config.join) == 1 and not config.join[0].startswith("unix"):
             from etcdpy.server.healing.join_loop import expand  # noqa: PLC0415 - optional
 
-            self._name_url = config.join[0]
+            self._sole_join_url = config.join[0]
             self._expand = expand
-            self._urls.discard(self._name_url)
+            self._urls.discard(self._sole_join_url)
         self._occupants: dict[str, int] = {}  # member IDs by URL
         self._has_failed = asyncio.Event()
         transport.on_dial_failed = self._has_failed.set
@@ -57,7 +60,8 @@ class Finder:
         lost = [peer for peer in self._transport.peers if peer.is_lost and not peer.is_unknown]
         if not lost:
             return
-        # The lost peers' own URLs are dialled anyway. Ask there only if another member responded.
+        # Skip the lost peers' own URLs, which the transport keeps dialling, except for those at
+        # which a different member has responded.
         urls = {url for url in self._urls if any(may_try(url, peer.urls) for peer in lost)}
         urls.difference_update(url for peer in lost for url in peer.urls)
         urls.update(url for peer in lost for url in peer.mismatched_urls)
@@ -68,12 +72,12 @@ class Finder:
     async def _identify_name(self, asked: set[str]) -> None:
         if self._expand is not None:
             with suppress(OSError):  # the name may not resolve yet
-                names = await self._expand(self._name_url)
+                names = await self._expand(self._sole_join_url)
                 urls = {pin_address(url, name) for url, name in names.items()}
                 await asyncio.gather(*map(self._identify, urls - asked))
 
     async def _identify(self, url: str) -> None:
-        """Pass on each result at once, because another URL may take until its timeout."""
+        """Find out which member is at `url`, and tell the peers without waiting for other URLs."""
         transport = self._transport
         member_id = 0
         for peer in transport.peers:
@@ -84,7 +88,8 @@ class Finder:
             member_id = await transport.dialer.identify(url, transport.limits.dial_timeout_s)
         occupants = dict(self._occupants)
         occupants.pop(url, None)
-        # A member that this one has not heard of may have replaced a peer. Dial it, as etcd would.
+        # Record only known members, because a peer is not dialled at a URL that is recorded for
+        # another. An unknown member may have replaced the peer, and etcd would keep dialling it.
         peer_ids = [peer.member_id for peer in transport.peers]
         if member_id == transport.identity.member_id or member_id in peer_ids:
             occupants[url] = member_id

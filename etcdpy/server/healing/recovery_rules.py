@@ -1,8 +1,8 @@
 """Decides whether a member may recover its cluster, and what that risks. No I/O and no clock.
 
-An acknowledged write is on a majority of the voters. Unless the lost voters are a majority, a
-survivor therefore has it, and then so does the most recent log among the survivors, as in an
-election. That proof needs one configuration, so it fails around a membership change. Applying the
+An acknowledged write is on a majority of the voters. So unless a majority is lost, at least one
+survivor has the write. By the rule of Raft's elections, the survivor with the most recent log then
+has it too. That proof needs one configuration, so it fails around a membership change. Applying the
 change does not end that: the leader commits under the old configuration until it has applied the
 change too, and no entry records when that was.
 """
@@ -28,7 +28,7 @@ class Survivor(NamedTuple):
 
     member_id: int = 0
     cluster_id: int = 0
-    store_id: str = ""  # its `label_of`
+    store_id: str = ""  # the start of its store's ID in hex, from `lost_stores.label_of`
     name: str = ""
     last_term: int = 0
     last_index: int = 0
@@ -65,7 +65,8 @@ class Survey(NamedTuple):
     members: Sequence[Member]  # as applied, including this one
     stores: Mapping[int, str]  # the label of the store that each member ID is bound to, or ""
     responses: Mapping[int, Survivor | str]  # from each other member's URLs, or why there is none
-    has_pending_change: bool  # another configuration may have committed entries; `may_hold_change`
+    # Whether entries may have been committed under a different membership. See `may_hold_change`.
+    has_pending_change: bool
     is_behind_backup: bool = False  # the continuous backup has entries that this member lacks
 
 
@@ -80,7 +81,8 @@ class Plan(NamedTuple):
 def may_hold_change(newest: Sequence[Entry], count: int) -> bool:
     """Return whether the last `count` entries may change the membership.
 
-    `newest` has those of them that are still in the log. Any other may have been a change.
+    `newest` holds as many of these entries as are still in the log. If some are missing, the result
+    is True, because a missing entry may have been a membership change.
     """
     return len(newest) < count or any(
         entry.kind == EntryKind.CONF_CHANGE and entry.term > _FOUNDING_TERM for entry in newest
@@ -202,6 +204,7 @@ def describe(survey: Survey) -> tuple[str, ...]:
     """Return a line about each member."""
     lines = []
     for member in sorted(survey.members, key=_name_of):
+        # `responses` has every member except this one, which `own` describes.
         response = survey.responses.get(member.id, survey.own)
         if isinstance(response, str):
             state = f"lost: {response}"

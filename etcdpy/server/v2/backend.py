@@ -108,7 +108,8 @@ class Backend(Storage, Protocol):
     ) -> None:
         """Replicate and apply `command`, then set its result or error on `outcome` exactly once.
 
-        If a leader change loses the command, it is sent again as long as `request` is awaited.
+        A command that is lost in a leader change is proposed again, but only if `request` is given
+        and its client is still waiting for the response.
 
         Raises: EtcdError TOO_MANY_REQUESTS if too many requests are pending, QUOTA_EXCEEDED if the
             quota is exceeded.

@@ -159,10 +159,10 @@ def header_object(header: ResponseHeader) -> dict[str, object]:
 def table(heads: Sequence[str], rows: Sequence[Sequence[str]]) -> Lines:
     """Yield the lines of a table with centred headings and right-aligned, wrapped cells."""
     shown = [[_wrap(cell) for cell in row] for row in rows]
-    widths = [
-        max([len(head), *(len(line) for row in shown for line in row[at])])
-        for at, head in enumerate(heads)
-    ]
+    widths: list[int] = []
+    for column, head in enumerate(heads):
+        longest = max((len(line) for row in shown for line in row[column]), default=0)
+        widths.append(max(len(head), longest))
     frame = "+" + "+".join("-" * (width + 2) for width in widths) + "+"
     yield frame.encode()
     yield _row([_centre(head, width) for head, width in zip(heads, widths, strict=True)])

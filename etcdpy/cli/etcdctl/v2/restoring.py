@@ -49,9 +49,12 @@ def restore(invocation: Invocation) -> None:
     client.deadline_s = None  # reading a large backup can take any amount of time
     run = _Restore(client, report)
     run.check_access(path)  # a wrong password fails before the download
-    # `etcdctl top` prints a directory with a final `/*`, which is dropped unless a node has it.
+    # Accept `/dir/*` for `/dir`, because `etcdctl top` prints directories that way. The `/*` is
+    # taken literally only if the source has a node with exactly that path.
     stem = path.removesuffix("/*") or "/"
-    top = stem if source.span else "/" + stem.split("/")[1]
+    # Except for an undo, read the whole top-level directory: `_select` needs the parents' TTLs.
+    top_directory = "/" + stem.split("/")[1]
+    top = stem if source.span else top_directory
     with reading_source(), open_v2(source, top) as backup:
         if stem != path and not any(node.path == path for node in backup.keys()):  # noqa: SIM118
             path = stem
@@ -89,10 +92,13 @@ class _Restore:
                 print(f"Warning: {printable(name)} {text}", file=sys.stderr)
             # A directory above the restored nodes is listed only so that it gets its TTL if it
             # has to be created.
-            is_above = len(node.path) < len(path) or (bool(targets) and target is None)
+            is_above_path = len(node.path) < len(path)
+            is_above_target = bool(targets) and target is None
+            is_above = is_above_path or is_above_target
+            is_directory = node.value is None
             if isinstance(current, Skip):
                 report.skip(name, current)
-            elif current and current.get("dir", False) != (node.value is None):
+            elif current and current.get("dir", False) != is_directory:
                 report.skip(name, Skip.OTHER_TYPE)
             elif current and (is_above or self._is_unchanged(node, current, target)):
                 report.unchanged += 1
@@ -102,19 +108,23 @@ class _Restore:
                 self._plan_write(node, current, target)
 
     def _is_unchanged(self, node: V2Node, current: Node, target: Target | None) -> bool:
-        needs_proof = self._report.overwrites or bool(target and target.left)
-        if needs_proof and node.expires_ns and "ttl" in current:
+        # When overwriting, or when undoing a request that left a value, a node counts as unchanged
+        # only if its value is known to be equal and its TTL was not shortened.
+        is_strict = self._report.overwrites or bool(target and target.left)
+        if is_strict and node.expires_ns and "ttl" in current:
             end_ns = time.time_ns() + current["ttl"] * NS_PER_S
             if end_ns < node.expires_ns - _TTL_SLACK_NS:  # the TTL was shortened
                 return False
-        return _is_same(node.value, node.expires_ns, current, needs_proof=needs_proof)
+        return _is_same(node.value, node.expires_ns, current, is_strict=is_strict)
 
     def _plan_write(self, node: V2Node, current: Node | None, target: Target | None) -> None:
         report = self._report
         name = _name_of(node)
+        # `left` is the version that the request being undone wrote, and `is_as_left` says whether
+        # the cluster still has that version.
         left = target.left if target else None
         is_as_left = bool(
-            current and left and _is_same(left.value, left.limit, current, needs_proof=False)
+            current and left and _is_same(left.value, left.limit, current, is_strict=False)
         )
         if report.admits(name, target, exists=current is not None, is_as_left=is_as_left):
             self._planned[node.path] = current["modifiedIndex"] if current else 0
@@ -189,16 +199,17 @@ def _select(nodes: Iterable[V2Node], path: str) -> Iterator[_Wanted]:
             above.append((node, end_ns))
 
 
-def _is_same(value: bytes | None, expires_ns: int, current: Node, *, needs_proof: bool) -> bool:
-    """Return whether a node has this value, and is permanent or not as given.
+def _is_same(value: bytes | None, expires_ns: int, current: Node, *, is_strict: bool) -> bool:
+    """Return whether `current` has `value`, and has a TTL exactly if `expires_ns` is not 0.
 
-    A value that the server could not return exactly differs if `needs_proof` is set.
+    A value that the server could not return exactly differs if `is_strict` is set.
     """
     if ("expiration" in current) != bool(expires_ns):
         return False
     if _is_uncertain(value, current):
-        return not needs_proof
-    return bool((current.get("exact") or current.get("value", "").encode()) == (value or b""))
+        return not is_strict
+    stored: bytes = current.get("exact") or current.get("value", "").encode()
+    return stored == (value or b"")
 
 
 def _is_uncertain(value: bytes | None, current: Node) -> bool:

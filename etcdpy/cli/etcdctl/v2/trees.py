@@ -54,12 +54,14 @@ def export(invocation: Invocation) -> None:
         nodes |= hidden_nodes
     pairs = [nodes[name] for name in sorted(nodes)]
     for kv in pairs:
-        if not is_text(kv.key) or kv.version == LOSSY:
+        is_value_inexact = kv.version == LOSSY  # `read_tree` marks such a value in `version`
+        if not is_text(kv.key) or is_value_inexact:
             raise CtlError(
                 f"the name or value of {shown(kv.key)} is not UTF-8, and the server did not return"
                 " it whole. Export other directories, or save a snapshot"
             )
     ttls = [KeyValue(key=kv.key, value=b"%d" % kv.lease) for kv in pairs if kv.lease]
+    # A directory's name in `nodes` ends with a slash, so `path` itself is there only for a key.
     prefix = path if path in nodes else path + b"/"
     is_json = invocation.output == "json"
     for line in document(prefix, index, lambda: pairs, is_json=is_json, ttls=ttls):
@@ -115,7 +117,8 @@ def _argument(invocation: Invocation, command: str, what: str, hint: str) -> str
     """Check the output format, and return the only argument. Raises: ArgumentsError."""
     if len(invocation.arguments) != 1:
         raise ArgumentsError(f"{command} needs one {what}, before the flags; {hint}")
-    if invocation.output != "simple" and (command, invocation.output) != ("export", "json"):
+    formats = ("simple", "json") if command == "export" else ("simple",)
+    if invocation.output not in formats:
         raise ArgumentsError(f"{command} does not support the output format {invocation.output}")
     return invocation.arguments[0]
 
@@ -153,7 +156,9 @@ def _read_file(invocation: Invocation, name: str) -> _Contents:
         old, prefix = prefix, new
     nodes = Nodes()
     for key, value in pairs.items():
-        node = KeyValue(key=new + key[len(old) :], value=value, lease=(ttls or {}).get(key, 0))
+        dest_key = new + key.removeprefix(old)
+        ttl_s = ttls.get(key, 0) if ttls else 0
+        node = KeyValue(key=dest_key, value=value, lease=ttl_s)
         nodes[node.key] = node
     if prefix and not _is_clean(prefix):
         raise CtlError(f"{printable(name)}: the prefix {printable(prefix)} is not a v2 path")

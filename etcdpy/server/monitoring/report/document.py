@@ -45,7 +45,8 @@ def describe_cluster(
 ) -> dict[str, Any]:
     """Return the fields of the report that come from the samples.
 
-    `own` is this member's load, and `size` the number of voters that the cluster keeps, if any.
+    `own` is this member's load. `size` is the number of voters that the cluster is set to maintain,
+    or 0 if no size is set.
     """
     samples = {member.id: outcome for member, outcome, _ in parts if isinstance(outcome, Sample)}
     leaders = [sample for sample in samples.values() if sample.state.role == "leader"]
@@ -89,7 +90,8 @@ def _describe_problems(
 ) -> dict[str, Any]:
     """Return all `problems`, and the texts of `advice` and `other_problems`.
 
-    A script may wait for empty `advice` between restarts, so it omits states like differing flags.
+    Between restarts of members, a script may wait until `advice` is empty. So `advice` omits
+    problems that can last throughout a rolling restart, such as members with different flags.
     """
     samples = {part.member: part.outcome for part in parts if isinstance(part.outcome, Sample)}
     reported = merge_problems(list_reported(parts)) if viewer.is_root else []
@@ -117,6 +119,7 @@ def _describe_problems(
 
 
 def _to_sentences(problems: list[Problem]) -> list[str]:
+    """Return the problems' texts, except for settings that teams often choose on purpose."""
     return [
         problem.text.rstrip(".") + "." for problem in problems if problem.name not in OFTEN_CHOSEN
     ]
@@ -130,7 +133,9 @@ def _describe_member(part: Part, leader: Sample | None, *, has_alarm: bool) -> d
         "client_urls": [display_text(url) for url in member.client_urls],
         "lag": _find_lag(part, leader),
         "condition": display_text(part.trouble.state),
-        **dict.fromkeys((*V2Space._fields, "package_build")),  # older releases do not report these
+        # These fields stay None for a member of an older release, which does not report them.
+        **dict.fromkeys(V2Space._fields),
+        "package_build": None,
     }
     if isinstance(outcome, str):
         unknown = dict.fromkeys(
@@ -173,11 +178,11 @@ def _advise_on_space(parts: Sequence[Part], leader: Sample | None) -> list[str]:
     if leader is None or all(alarm.kind != NOSPACE for alarm in leader.alarms):
         return []
     samples = {part.member: part.outcome for part in parts if isinstance(part.outcome, Sample)}
-    near_quota = [
-        member
-        for member, sample in samples.items()
-        if 0 < DISARM_RATIO * sample.state.quota_bytes <= sample.state.db_bytes
-    ]
+    near_quota = []
+    for member, sample in samples.items():
+        threshold_bytes = DISARM_RATIO * sample.state.quota_bytes  # 0 if there is no quota
+        if threshold_bytes > 0 and sample.state.db_bytes >= threshold_bytes:
+            near_quota.append(member)
     if near_quota:
         return [
             display_text(

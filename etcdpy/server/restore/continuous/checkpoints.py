@@ -118,7 +118,9 @@ class CheckpointLoader:
         with opened(files, join(self._versions.path, file.name), "truncate") as handle:
             if files.size(handle) > file.size_bytes:
                 files.truncate(handle, file.size_bytes)
-                for position in [at for at in placed if at >= file.size_bytes // CHUNK_BYTES]:
+                whole_chunk_count = file.size_bytes // CHUNK_BYTES
+                cut_positions = [position for position in placed if position >= whole_chunk_count]
+                for position in cut_positions:
                     del placed[position]
 
     def _remove(self, name: str) -> None:
@@ -225,6 +227,8 @@ class CheckpointLoader:
             names = versions_name(file.number), index_name(file.number)
             digests = tuple(digest for name in names for digest in chunks.get(name, ()))
             if digests and digests not in self._checked:
-                for _ in read_batches(self._versions, [file.state(file.end)]):
+                whole_file = file.state(file.end)
+                # The batches are not needed: they are read only so that damage raises an error.
+                for _ in read_batches(self._versions, [whole_file]):
                     pass
                 self._checked.add(digests)

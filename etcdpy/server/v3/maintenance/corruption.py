@@ -79,7 +79,7 @@ async def fetch_hashes(backend: Backend, transport: PeerTransport) -> dict[int, 
 async def _fetch_checksum(
     transport: PeerTransport, peer: Peer, revision: int, timeout_s: float
 ) -> Checksum | None:
-    """Return a peer's checksum, or None if it gives no valid response or another process does."""
+    """Return a peer's checksum, or None if the response is missing, invalid or not the peer's."""
     dialer = transport.dialer
     url = peer.current_url
     # The response names no member, and another process may take over the address at any time. So
