@@ -243,7 +243,9 @@ def test_the_checker_notices_members_that_trust_their_own_clocks():
 def test_the_checker_notices_a_wrong_read_with_after(violation):
     imports = "from etcdpy.server.v2 import keys_api, listing_body, waiting"
     defect = f"{imports}; {AFTER_DEFECTS[violation]}"
-    run = simulate(AFTER_SEED, program=("-c", BROKEN.format(defect)))
+    # A missed wake-up shows only if a read is waiting when the run makes its last change.
+    seed = V2_SEED if violation == "do not reach the last state" else AFTER_SEED
+    run = simulate(seed, program=("-c", BROKEN.format(defect)))
     assert violation in run.stdout, run
 
 
