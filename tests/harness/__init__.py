@@ -49,6 +49,7 @@ Faults:
 - `link_proxy`: the process behind `links`.
 - `acceptor_stream`: lets `link_proxy` cut one direction of a two-way stream.
 - `loop_disk`: a file system that can fill up, stall and lose power.
+- `dead_share`: runs a command beside a network share that fails or hangs.
 - `clock`: a wall clock that can be moved.
 - `forged_log`: changes a value in the log, with valid checksums.
 - `unknown_peer`: Raft messages that no correct member sends.

@@ -12,7 +12,7 @@ from etcdpy.tree import history, past_event_paths
 from etcdpy.tree.history import EVENTS_MAX
 from etcdpy.tree.tree import Tree
 from tests.tree import writes
-from tests.tree.test_past_event_paths import fill, first_index, restarted
+from tests.tree.old_watches import fill, first_index, restarted
 
 #: The long names reach beyond the length at which the index cuts a path, and end exactly there.
 NAMES = [b"a", b"b", b"ab", b"_h", b"l" * 252, b"l" * 253, b"l" * 254]

@@ -12,34 +12,12 @@ import pytest
 from etcdpy.base.errors import EtcdError
 from etcdpy.tree.history import EVENTS_MAX, LARGE_BYTES_MAX, History
 from etcdpy.tree.past_event_paths import MARKS_COUNT_MAX, PATH_BYTES_MAX, PastEventPaths
-from etcdpy.tree.snapshot_content import Capture
 from etcdpy.tree.tree import Tree
 from tests.tree import writes
-from tests.tree.rows import restore, rows
+from tests.tree.old_watches import fill, first_index, restarted
+from tests.tree.rows import rows
 
 NAMES = [b"a", b"b", b"c", b"_h", b"l" * 250 + b"1", b"l" * 250 + b"2"]
-
-
-def restarted(tree, level=9):
-    capture = Capture(tree, level)
-    packed = msgpack.packb([*capture.live_rows(), *capture.final_rows()])
-    capture.close()
-    return restore(msgpack.unpackb(packed, use_list=False))
-
-
-def first_index(tree, path, since, *, is_recursive=True):
-    """Return the index of the event that a watch gets, 0 if it waits, or None for error 401."""
-    try:
-        watcher = tree.watch(path, is_recursive=is_recursive, is_stream=False, since=since)
-    except EtcdError:
-        return None
-    tree.unwatch(watcher)
-    return next((event.index for event in watcher.take()), 0)
-
-
-def fill(tree, count, directory=b"/1/other"):
-    for number in range(count):
-        writes.set_(tree, b"%b/%d" % (directory, number), now_ns=0)
 
 
 def ancestors(path):
