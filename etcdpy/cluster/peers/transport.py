@@ -64,6 +64,10 @@ class Receiver(Protocol):
         """Called with the result of `send_snapshot`."""
 
 
+def _report_not_blank(claim: Handshake) -> Report:
+    return Report(claim.to, is_blank=False)
+
+
 class PeerTransport:
     """The connections to all peers. Use it on one event loop; call `start` and `stop` once each.
 
@@ -121,9 +125,7 @@ class PeerTransport:
         # must then prove the join token.
         self.is_contestable: Callable[[], bool] = lambda: False
         # Returns the report for an empty store's claim, or raises PeerConnectionError.
-        self.on_claim: Callable[[Handshake], Report] = lambda claim: Report(
-            claim.to, is_blank=False
-        )
+        self.on_claim: Callable[[Handshake], Report] = _report_not_blank
         self._validator = MessageValidator(checks)
         self.removed = removed
         self.random_source = random_source

@@ -5,6 +5,7 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from etcdpy.server.backup.objects import CheckpointInfo
 from etcdpy.server.backup.shipping import comparing
 
 SAME = "has no write that this member lacks"
@@ -37,7 +38,8 @@ def context(monkeypatch):
     ],
 )
 def test_a_backup_is_ahead_by_its_term_and_then_its_index(context, checkpoint, segment, text):
-    context.archive.list_checkpoints.return_value = [(1, 1, 0), (2, 1, 0), (*checkpoint, "name")]
+    listed = [(1, 1, 0), (2, 1, 0), checkpoint]
+    context.archive.list_checkpoints.return_value = [CheckpointInfo(*row, "name") for row in listed]
     if segment:
         term, last, revision = segment
         context.segment = Mock(last=last, revision=revision, time_ms=3000)
