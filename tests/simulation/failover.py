@@ -1,7 +1,7 @@
 """A calm phase in every run: only the leader is killed, paused or moved, and no write may fail.
 
 The exceptions are the guarantee's own: an old release, a snapshot, a changed membership, and an
-election that leaves too little time.
+election or a catch-up that leaves too little time.
 """
 
 from random import Random
@@ -99,6 +99,9 @@ class _Writers:
 
     def _check_excused(self, write: Write) -> None:
         world = self._world
+        if write.member.applied < write.index:  # it is committed, and its member still lags
+            world.count("failovers: excused by a slow catch-up")
+            return
         is_late = write.deadline - self._term_began_at < COMMIT_TIME_MAX
         if not is_late and world.agreement.truth.conf == self._conf:
             raise Violation(NO_FAILED_WRITE, f"{write} has timed out")

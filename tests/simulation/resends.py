@@ -37,6 +37,7 @@ class Write:
     is_guaranteed: bool = True  # it has met no old release, and its member has had no snapshot
     is_passed_on: bool = False  # a deposed leader has forwarded it, and was allowed to
     has_met_old_release: bool = False
+    index: int = 0  # of its entry, once any member has applied that
 
     def is_awaited(self, now: int) -> bool:
         """Return whether its client has neither given up nor timed out."""
@@ -162,6 +163,7 @@ class ResendChecker:
             if entry.index > self._applied_index:
                 self._applied_index = entry.index
                 if write is not None and write.client is not None:
+                    write.index = entry.index
                     self._check_order(write)
             if connection is not None and connection.in_flight:
                 self._settle(connection, entry, write)
