@@ -232,7 +232,21 @@ def test_a_command_and_its_children_are_killed_with_the_session(fault, ctl, star
         wait_until(lambda: not any(map(is_running, pids)), DEADLINE_S, "the command is gone")
 
 
-def test_a_worker_that_has_got_the_groups_signal_may_clean_up(start, tmp_path):
+#: Our etcdctl on a busy machine: the command has ended before etcdctl looks at its own signals.
+_LATE_PROGRAM = """
+import runpy, subprocess
+class Popen(subprocess.Popen):
+    def __init__(self, *arguments, **options):
+        super().__init__(*arguments, **options)
+        self.wait()
+subprocess.Popen = Popen
+runpy.run_module("etcdpy.cli.etcdctl", run_name="__main__")
+"""
+LATE = ("env", "--default-signal", sys.executable, "-c", _LATE_PROGRAM)
+
+
+@pytest.mark.parametrize("program", [WITH_DEFAULT_SIGNALS, LATE], ids=["in time", "late"])
+def test_a_worker_that_has_got_the_groups_signal_may_clean_up(program, start, tmp_path):
     work = tmp_path / "work.sh"
     work.write_text(
         "clean_up() { trap - TERM; sleep 0.5; echo clean; exit; }\n"
@@ -240,7 +254,7 @@ def test_a_worker_that_has_got_the_groups_signal_may_clean_up(start, tmp_path):
         "while :; do sleep 0.05; done 2>/dev/null"
     )
     words = ("lock", "--ttl=600", "door", "--", "sh", "-c", f"sh {work}; :")
-    with start(WITH_DEFAULT_SIGNALS, *words) as holder:
+    with start(program, *words) as holder:
         holder.wait_for("started")
         os.killpg(holder.process.pid, SIGTERM)
         code, errors = holder.end()

@@ -123,7 +123,11 @@ class Session:
                 if not _is_from_keyboard(number):
                     job.child.send_signal(number)
             self.wakeup.wait(self._left_s() - self._grace_s)
-        return is_interrupted or not ENDING.isdisjoint(self._signals.received)
+        # A signal to the process group can end the command before we see it. What the command has
+        # left behind has got that signal too, so it must not be passed on later.
+        while self._next_ending_signal(job) is not None:
+            is_interrupted = True
+        return is_interrupted
 
     def _end_orphans(self, job: Job) -> None:
         """End what the command has left running, as a killed shell does. Raises: CtlError."""
