@@ -328,14 +328,16 @@ def test_an_outdated_password_is_named_and_downtime_is_not_advised(hosts):
 
 
 def test_a_majority_that_keeps_failing_is_repaired_as_the_error_says(hosts):
-    first, second, _ = start(*hosts)
+    first, second, third = start(*hosts)
     change(CRASH)
-    for host in (first, second):
+    # With one member left, the first repair would already restore the quorum.
+    for host in hosts:
         assert "has exited" in host.converge("--allow-downtime", code=1)
     undo(CRASH)
     script = f"READY_S=1 /opt/etcdpy/bin/etcdpy install prod/{first.name} --restart"
     assert "run this command on each of them even if it fails on one" in first.shell(script, 1)
     assert second.converge() == SERVES
+    assert third.converge() == SERVES
     assert [host.converge() for host in hosts] == [IDLE] * 3
 
 
