@@ -75,9 +75,8 @@ Common flags:
   --root-password-file FILE           Protect both APIs with the user root and this password.
   --enable-console                    Serve the web console at /ui/.
   --backup-url URL                    Back up continuously to a directory or to S3.
-
-All flags follow. Each is also a variable: --data-dir is ETCD_DATA_DIR.
 """
+_VARIABLES_NOTE = "Each is also a variable: --data-dir is ETCD_DATA_DIR."
 
 _SNAPSHOT_USAGE = """Usage:
   etcdpy snapshot restore FILE [flags]
@@ -136,7 +135,7 @@ def _open_standard_streams() -> None:
 
 def _run(arguments: Sequence[str], environ: Mapping[str, str]) -> int:
     if arguments and arguments[0] == "help":
-        arguments = [*arguments[1:], "--help"]
+        arguments = [*arguments[1:], "-h"]
     command = arguments[0] if arguments else ""
     if command == "snapshot" and any(word in ("-h", "-help", "--help") for word in arguments):
         return _print_output(_SNAPSHOT_USAGE)
@@ -176,11 +175,13 @@ def _run_member_command(arguments: Sequence[str], environ: Mapping[str, str]) ->
                 return _print_output("\n".join(version_lines(reported)))
             values = _read_values(line, environ, is_offline=backup is not None)
         config = _configure(values)
+        log.info("%s", _describe_own_version())
+        _warn_of_default_directory(values, config)
         if backup is None and config.proxy == OFF:
             for text in surprises.of_settings(config, has_data_dir=bool(values.get("data_dir"))):
                 log.warning("%s", text)
     except sources.HelpRequested:
-        return _print_output(f"{USAGE}\n{render_flags()}")
+        return _print_output(_render_help(arguments))
     except sources.UsageError as error:
         print_failure(str(error), sys.stderr)
         if hint := _find_hint(error):
@@ -208,7 +209,9 @@ def _load(line: sources.CommandLine, environ: Mapping[str, str]) -> Config:
     """Return the settings for an offline command. Raises: ConfigError or a subclass."""
     with log_outputs.deferring_lines():
         values = _read_values(line, environ, is_offline=True)
-    return _configure(values)
+    config = _configure(values)
+    _warn_of_default_directory(values, config)
+    return config
 
 
 def _read_values(
@@ -270,14 +273,17 @@ def _configure(values: dict[str, Any]) -> Config:
         rotation,
         log_format=config.log_format,
     )
+    return config
+
+
+def _warn_of_default_directory(values: Mapping[str, Any], config: Config) -> None:
     if not values.get("data_dir"):
         log.warning("no data-dir provided, using default data-dir ./%s", config.data_dir)
-    return config
 
 
 def _start(config: Config, backup: snapshot_command.Backup | None) -> int:
     """Run the member, or restore its data directory from `backup`; return the exit code."""
-    for text in version_lines(config.reported_version):
+    for text in [*_list_etcd_versions(config.reported_version), *_list_bundled_versions()]:
         log.info("%s", text)
     try:
         return (
@@ -308,8 +314,9 @@ def _report_config_error(error: ConfigError) -> int:
             print_failure(str(error), sys.stderr)
         case _:
             log.error(
-                "error verifying flags, %s. See 'etcd --help'.",
+                "error verifying flags, %s. See '%s --help'.",
                 error,
+                _find_typed_command(),
                 extra=logs.fields("failed to verify flags", error=str(error)),
             )
             if str(error).startswith("--advertise-client-urls is required"):
@@ -317,6 +324,11 @@ def _report_config_error(error: ConfigError) -> int:
     if hint := _find_hint(error):
         log.error("%s", hint)
     return error.exit_code
+
+
+def _find_typed_command() -> str:
+    """Return the name under which the user has started this program."""
+    return "etcd" if os.path.basename(sys.argv[0]) == "etcd" else "etcdpy"
 
 
 def _find_hint(error: ConfigError, config: Config | None = None) -> str:
@@ -340,6 +352,10 @@ def _find_reported_version(line: sources.CommandLine, environ: Mapping[str, str]
 
 def version_lines(reported: str) -> list[str]:
     """Return the output of `--version`: etcd's four lines, which scripts parse, then our own."""
+    return [*_list_etcd_versions(reported), _describe_own_version(), *_list_bundled_versions()]
+
+
+def _list_etcd_versions(reported: str) -> list[str]:
     host = os.uname()
     machine = {"x86_64": "amd64", "aarch64": "arm64"}.get(host.machine, host.machine)
     return [
@@ -347,9 +363,22 @@ def version_lines(reported: str) -> list[str]:
         "Git SHA: Not provided",
         f"Go Version: none (CPython {sys.version.split()[0]})",
         f"Go OS/Arch: {host.sysname.lower()}/{machine}",
-        f"etcdpy Version: {__version__}{' (compiled)' if process.is_compiled() else ''}",
-        *process.read_package_record().splitlines(),
     ]
+
+
+def _describe_own_version() -> str:
+    return f"etcdpy Version: {__version__}{' (compiled)' if process.is_compiled() else ''}"
+
+
+def _list_bundled_versions() -> list[str]:
+    return process.read_package_record().splitlines()
+
+
+def _render_help(arguments: Sequence[str]) -> str:
+    """Return the help. On a terminal, `-h` omits the flags, which would scroll the rest away."""
+    if "-h" in arguments and sys.stdout.isatty():
+        return f"{USAGE}\n'{_find_typed_command()} --help' lists all flags. {_VARIABLES_NOTE}"
+    return f"{USAGE}\nAll flags follow. {_VARIABLES_NOTE}\n\n{render_flags()}"
 
 
 def render_flags() -> str:

@@ -172,6 +172,7 @@ MISTAKES = {
     "get key": "etcdctl",
     "paly": "did you mean 'etcdpy play'?",
     "start": "etcdpy --help",
+    "instal": "did you mean 'etcdpy install'?",
 }
 
 

@@ -22,6 +22,7 @@ from etcdpy.cli import main
 from etcdpy.cli.serve import member_process
 from etcdpy.server.settings.config import FIELDS, Config
 from etcdpy.server.settings.flags.rotation import parse_rotation
+from tests.cli.etcdctl.terminal import run_on_terminal
 from tests.harness.deadlines import DEADLINE_S
 from tests.harness.originals import find_original
 from tests.harness.reference import as_plain, comparable
@@ -73,7 +74,8 @@ def started(monkeypatch: pytest.MonkeyPatch) -> list[Config]:
 def run(
     started: list[Config], monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> Run:
-    """Run the command in this process, without starting a member."""
+    """Run the command in this process, under the name `etcd`, without starting a member."""
+    monkeypatch.setattr(sys, "argv", ["/usr/local/bin/etcd"])
 
     def call(*arguments: str, **environ: str) -> Outcome:
         for name, value in environ.items():
@@ -169,6 +171,30 @@ def test_a_bad_setting_exits_with_1_and_prints_one_line(run: Run) -> None:
     ]
 
 
+@pytest.mark.parametrize("typed", ["/opt/etcd/etcdpy", "/src/etcdpy/__main__.py"])
+def test_an_error_names_the_command_that_was_typed(
+    typed: str, run: Run, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(sys, "argv", [typed])
+    assert run("serve").err_lines[0].endswith("is not a valid flag. See 'etcdpy --help'.")
+
+
+def help_on_terminal(word: str) -> str:
+    return run_on_terminal([word], {}, module="etcdpy")[1]
+
+
+@pytest.mark.parametrize("word", ["-h", "help"])
+def test_the_short_help_fits_a_terminal_and_a_pipe_gets_all_flags(word: str, run: Run) -> None:
+    *usage, pointer = help_on_terminal(word).splitlines()
+    assert usage == [*main.USAGE.splitlines(), ""]
+    assert pointer.startswith("'etcdpy --help' lists all flags.")
+    assert run(word).out == run("--help").out
+
+
+def test_the_long_help_has_all_flags_on_a_terminal_too(run: Run) -> None:
+    assert help_on_terminal("--help") == run("--help").out
+
+
 def test_an_error_uses_the_configured_log_format(run: Run) -> None:
     outcome = run("--logger=zap", "--heartbeat-interval=0")
     line = json.loads(outcome.err)
@@ -209,10 +235,12 @@ def test_a_config_file_overrides_flags_and_variables(
 def test_without_flags_a_member_starts_with_etcds_defaults(run: Run, started: list[Config]) -> None:
     outcome = run()
     assert [vars(config) for config in started] == [vars(Config())]
-    assert outcome.err_lines[:2] == [
+    assert outcome.err_lines[:3] == [
+        f"I | etcdmain: {main.version_lines(ETCD_VERSION)[4]}",
         "W | etcdmain: no data-dir provided, using default data-dir ./default.etcd",
         f"I | etcdmain: etcd Version: {ETCD_VERSION}",
     ]
+    assert outcome.err.count("etcdpy Version: ") == 1
 
 
 def test_a_variable_that_names_a_release_is_ignored(run: Run, started: list[Config]) -> None:

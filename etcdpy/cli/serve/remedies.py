@@ -15,8 +15,8 @@ from etcdpy.server.settings.sources import suggest_flag
 
 _URL_FORM: Final = "write a URL as http://HOST:PORT, such as http://127.0.0.1:2379"
 _COMMANDS: Final = (
-    *("backup", "gateway", "grpc-proxy", "help", "import", "play", "recover", "restore"),
-    *("salvage", "snapshot", "verify"),
+    *("backup", "gateway", "grpc-proxy", "help", "import", "init", "install", "play", "recover"),
+    *("restore", "run", "salvage", "snapshot", "uninstall", "verify"),
 )
 #: The remedy for a word that is neither a flag nor a command, by the first pattern that matches.
 _ARGUMENTS: Final = (

@@ -1,4 +1,4 @@
-"""Runs etcdctl on a terminal, where it asks questions and shows progress."""
+"""Runs etcdctl, or another command, on a terminal, where it asks questions and shows progress."""
 
 import os
 import pty
@@ -15,12 +15,13 @@ def run_on_terminal(
     answer: bytes = b"",
     *,
     wrappers: Sequence[str] = (),
+    module: str = "etcdpy.cli.etcdctl",
 ) -> tuple[int, str]:
     """Type `answer` at the first prompt, and return the exit code and all output.
 
     `wrappers` are the paths of programs that each run the rest of the command line.
     """
-    command = [*wrappers, sys.executable, "-m", "etcdpy.cli.etcdctl", *args]
+    command = [*wrappers, sys.executable, "-m", module, *args]
     child, terminal = pty.fork()
     if child == 0:
         os.execve(command[0], command, {**os.environ, **environment})
