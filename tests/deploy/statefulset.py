@@ -18,7 +18,7 @@ def objects(kind: str, manifest: str = "") -> list[dict]:
 
 def secret_of_the_manual() -> tuple[str, str]:
     """Return the name and the key of the Secret that the manual creates."""
-    text = get_block("docs/guides/kubernetes.md", "--from-literal=token").text
+    text = get_block("docs/reference/containers.md", "--from-literal=token").text
     (found,) = re.findall(r"create secret generic (\S+) --from-literal=(\w+)=", text)
     return found
 
