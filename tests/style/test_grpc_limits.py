@@ -12,7 +12,7 @@ from etcdpy.server.v3.lease import service
 from etcdpy.server.v3.watch import blocked, memory, splitting
 from tests.style.files import ROOT
 
-_PAGES = ("guides/capacity.md", "internals/http.md")
+_PAGES = ("reference/limits.md", "internals/http.md")
 _ROW = re.compile(r"^\| (.+?) \| (.+?) \|", re.MULTILINE)
 _UNITS = {"": 1, "KiB": 1 << 10, "MiB": 1 << 20, "min": 60, "h": 3600}
 _NUMBER = re.compile(r"(\d(?:[\d,]*\d)?)(?: (KiB|MiB|min|h)\b)?")
