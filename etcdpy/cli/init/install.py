@@ -62,7 +62,11 @@ def _describe(change: Installation, *, has_changed: bool) -> str:
         if not running.is_outdated(state, change.new):
             return "The member needs no restart."
     command = shlex.join([f"{PROGRAMS}/etcdpy", "install", str(change.folder), "--restart"])
-    return printable(f"To use them, run on one machine at a time: {command}")
+    # Scripts look for the plain command to learn that a restart is due.
+    return printable(
+        "To use them, run on one machine at a time, in place of systemctl restart etcdpy:"
+        f" {command}"
+    )
 
 
 COMMAND: Final = Command(

@@ -19,7 +19,7 @@ from tests.cli.init.commands import ISOLATED, files_in, init, sourced
 from tests.cli.init.machine import append
 from tests.harness.ports import free_port
 
-RESTART = "one machine at a time: /opt/etcdpy/bin/etcdpy install prod/db1 --restart"
+RESTART = "in place of systemctl restart etcdpy: /opt/etcdpy/bin/etcdpy install prod/db1 --restart"
 
 
 def test_the_files_get_their_paths_owners_and_modes(machine):
