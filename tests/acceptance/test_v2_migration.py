@@ -41,7 +41,9 @@ pytestmark = [
     pytest.mark.filterwarnings("ignore::ResourceWarning"),
 ]
 
-PAGE = "docs/guides/migrate.md"
+GUIDE = "docs/guides/migrate.md"
+#: Has the clients' settings and the way back.
+REFERENCE = "docs/reference/import.md"
 PASSWORDS = {"root": "root's secret", "app": "secret", "patroni": "secret"}
 #: etcd spends a bcrypt hash on each request, so the clients are slow on purpose.
 INTERVAL_S = 0.5
@@ -74,13 +76,13 @@ class Team:
     def __init__(self, machines: Machines) -> None:
         self.machines = machines
 
-    def follow(self, fragment: str) -> str:
-        """Run the guide's block that contains `fragment`."""
-        return self.machines.run(get_block(PAGE, fragment).text)
+    def follow(self, fragment: str, page: str = GUIDE) -> str:
+        """Run the page's block that contains `fragment`."""
+        return self.machines.run(get_block(page, fragment).text)
 
     def settings(self, language: str) -> str:
-        """Return the guide's first block in that language."""
-        text, *_ = re.findall(rf"```{language}\n(.*?)```", (ROOT / PAGE).read_text(), re.S)
+        """Return the reference's first block in that language."""
+        text, *_ = re.findall(rf"```{language}\n(.*?)```", (ROOT / REFERENCE).read_text(), re.S)
         ca_file = str(self.machines.directory / "both-ca.pem")
         return self.machines.localize(text).replace("both-ca.pem", ca_file)
 
@@ -285,13 +287,13 @@ def move_back(team: Team, pair: Pair) -> None:
     team.new_client().write("/queue", "job6", append=True)
     before = team.state(*names)
     team.follow("pause --wait")
-    team.follow("etcdctl export")
+    team.follow("etcdctl export", REFERENCE)
     # The pause must also protect a move that takes longer than the leader key lasts.
     time.sleep(TIMES_S["ttl"])
-    team.follow("mv /var/lib/etcd/default")
+    team.follow("mv /var/lib/etcd/default", REFERENCE)
     team.machines.start_etcd(12379)
-    team.follow("_index")
-    team.follow("etcdctl import")
+    team.follow("_index", REFERENCE)
+    team.follow("etcdctl import", REFERENCE)
     team.machines.start_etcd(2379)
     wait_for_leader_key(team, pair)
     team.follow("resume --wait")
