@@ -6,17 +6,32 @@ strict: true
 use_directory_urls: false
 
 theme:
-  name: readthedocs
-  highlightjs: false  # it would be loaded from a CDN
+  name: material
+  font: false  # it would be loaded from another host
+  features:
+    - content.code.copy
+    - navigation.footer
+    - navigation.tabs
+    - search.highlight
+  palette:
+    - media: "(prefers-color-scheme: light)"
+      scheme: default
+    - media: "(prefers-color-scheme: dark)"
+      scheme: slate
 
 extra_css:
   - site.css
 
 plugins:
-  - search
+  - search:
+      # Each word also matches as a prefix, so "a" would match half of the manual.
+      separator: '(?:[\s\-]|\ba\b)+'
 
 markdown_extensions:
+  - pymdownx.highlight
   - pymdownx.superfences  # code blocks inside numbered steps
+  - toc:
+      permalink: true
 
 hooks:
   - docs/mkdocs_hooks.py
@@ -31,11 +46,10 @@ validation:
   unrecognized_links: warn
   anchors: warn
 
-# The first five patterns match pages that only point elsewhere, because earlier releases name them.
+# The first four patterns match pages that only point elsewhere, because earlier releases name them.
 not_in_nav: |
   /*.md
   /guides/resize.md
-  /reference/membership.md
   /reference/self-healing.md
   /reference/sizing.md
   /internals/spec/v2/
@@ -95,6 +109,15 @@ nav:
       - runbooks/backup-target.md
   - Reference:
       - reference/guarantees.md
+      - reference/api-v2.md
+      - reference/etcdctl.md
+      - reference/python-clients.md
+      - reference/security.md
+      - reference/backups.md
+      - reference/membership.md
+      - reference/limits.md
+      - reference/containers.md
+      - reference/import.md
       - reference/differences.md
       - reference/proxies.md
       - reference/performance.md

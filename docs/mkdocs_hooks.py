@@ -1,4 +1,4 @@
-"""MkDocs hooks that let the manual link to files outside `docs/`, and fill in benchmark results.
+"""MkDocs hooks for links to files outside `docs/`, benchmark results, examples and the search.
 
 Links are written relative to the repository, so that they work in a checkout. Each file outside
 `docs/` that a page links to is published under `repository/`, and the links are adjusted to match.
@@ -13,6 +13,11 @@ from pathlib import Path
 from mkdocs.config.defaults import MkDocsConfig
 from mkdocs.structure.files import File, Files
 from mkdocs.structure.pages import Page
+from pygments import highlight
+from pygments.formatters.html import HtmlFormatter
+from pygments.lexer import RegexLexer, bygroups, using
+from pygments.lexers.shell import BashLexer
+from pygments.token import Generic
 
 DOCS = Path(__file__).resolve().parent
 ROOT = DOCS.parent
@@ -23,6 +28,39 @@ from benchmarks import report  # noqa: E402
 _OUTSIDE = "repository/"
 #: The path of a relative link, without its anchor.
 _LINK = re.compile(r"(?<=\]\()(?![a-z]+:)[^)#\s]+")
+#: How the search ranks a page, by the first prefix that matches. Users come before contributors.
+_SEARCH: dict[str, dict[str, object]] = {
+    "internals/spec/": {"exclude": True},
+    "reference/performance/": {"exclude": True},
+    "internals/": {"boost": 0.2},
+    _OUTSIDE: {"boost": 0.2},
+    "reference/": {"boost": 0.7},
+    "guides/curl.md": {"boost": 2},
+}
+
+
+class _ConsoleLexer(RegexLexer):
+    """Tells commands from their output by the same rule as the tests that run the examples.
+
+    Pygments' own lexer takes the lines of a here document for output, and `# text` for a command.
+    """
+
+    tokens = {  # noqa: RUF012 - the interface of Pygments
+        "root": [
+            (r"([$>] |>$)(.*\n)", bygroups(Generic.Prompt, using(BashLexer))),
+            (r".*\n", Generic.Output),
+        ]
+    }
+
+
+def _format_console(source: str, *_: object, **__: object) -> str:
+    return highlight(source, _ConsoleLexer(), HtmlFormatter(wrapcode=True))
+
+
+def on_config(config: MkDocsConfig) -> None:
+    """Highlight the `console` blocks with our own lexer."""
+    fence = {"name": "console", "class": "console", "format": _format_console}
+    config.mdx_configs["pymdownx.superfences"] = {"custom_fences": [fence]}
 
 
 def on_files(files: Files, config: MkDocsConfig) -> Files:
@@ -42,7 +80,9 @@ def on_files(files: Files, config: MkDocsConfig) -> Files:
 
 
 def on_page_markdown(markdown: str, page: Page, **_: object) -> str:
-    """Point each relative link at its target's location in the site."""
+    """Rank the page for the search, and point each relative link at its target in the site."""
+    uri = page.file.src_uri
+    page.meta["search"] = next((row for start, row in _SEARCH.items() if uri.startswith(start)), {})
     if _source_of(page.file) == ROOT / report.SITE_PAGE:
         markdown = report.fill(markdown, report.stored())
 

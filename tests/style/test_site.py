@@ -1,15 +1,20 @@
-"""The manual builds with the `docs` extra alone, and fits the window of a laptop."""
+"""The manual builds with the `docs` extra alone, and its site works in a browser."""
 
 import subprocess
 import sys
 import tomllib
+from collections.abc import Iterator
+from functools import partial
+from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 from importlib import metadata
-from pathlib import Path
+from threading import Thread
 
+import pytest
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
-from tests.server.console.browser import chromium, pages
+from tests.server.console.browser import PHONE, chromium, pages
+from tests.style.console_blocks import examples
 from tests.style.files import ROOT
 
 __all__ = ["chromium", "pages"]  # fixtures
@@ -23,8 +28,8 @@ runpy.run_path("docs/mkdocs_hooks.py")
 """
 #: Returns the start of each table and code block that scrolls sideways or leaves the text column.
 FIND_CUT_OFF = """() => {
-    const edge = document.querySelector(".rst-content").getBoundingClientRect().right;
-    return [...document.querySelectorAll(".rst-content :is(table, pre, pre code)")]
+    const edge = document.querySelector(".md-content__inner").getBoundingClientRect().right;
+    return [...document.querySelectorAll(".md-content__inner :is(table, pre, pre code)")]
         .filter((one) => one.scrollWidth > one.clientWidth + 1
             || one.getBoundingClientRect().right > edge + 1)
         .map((one) => one.textContent.trim().slice(0, 60));
@@ -56,18 +61,49 @@ def test_the_docs_extra_installs_all_that_the_hooks_import() -> None:
     subprocess.run([sys.executable, "-c", _LOAD_HOOKS, *missing], cwd=ROOT, check=True)
 
 
-def test_no_table_or_code_block_is_cut_off(pages, tmp_path: Path) -> None:
-    # These pages have the widest tables and the longest lines. Building all takes much longer.
-    names = ("reference/configuration", "reference/performance/tables", "guides/api-v2")
-    kept = "".join(f"  !/{name}.md\n" for name in names)
-    (tmp_path / "mkdocs.yml").write_text(
-        f"INHERIT: {ROOT}/mkdocs.yml\ndocs_dir: {ROOT}/docs\nsite_dir: site\nstrict: false\n"
-        f"hooks: [{ROOT}/docs/mkdocs_hooks.py]\nplugins: []\nnav: []\n"
-        f"exclude_docs: |\n  *.md\n{kept}"
-    )
-    subprocess.run([sys.executable, "-m", "mkdocs", "build", "--quiet"], cwd=tmp_path, check=True)
+@pytest.fixture(scope="module")
+def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
+    """The URL of the built manual."""
+    folder = tmp_path_factory.mktemp("site")
+    command = [sys.executable, "-m", "mkdocs", "build", "--quiet", "--site-dir", folder]
+    subprocess.run(command, cwd=ROOT, check=True)
+    handler = partial(SimpleHTTPRequestHandler, directory=folder)
+    with ThreadingHTTPServer(("127.0.0.1", 0), handler) as server:
+        Thread(target=server.serve_forever).start()
+        yield f"http://127.0.0.1:{server.server_port}"
+        server.shutdown()
+
+
+def test_no_table_or_code_block_is_cut_off(pages, site: str) -> None:
     page = pages.open(viewport={"width": 1280, "height": 800})
-    for name in names:
-        page.goto((tmp_path / f"site/{name}.html").as_uri())
+    # These pages have the widest tables and the longest lines.
+    for name in ("reference/configuration", "reference/performance/tables", "reference/api-v2"):
+        page.goto(f"{site}/{name}.html")
         assert page.locator("table").count()
         assert page.evaluate(FIND_CUT_OFF) == []
+
+
+def test_a_phone_shows_a_guide_without_scrolling_sideways(pages, site: str) -> None:
+    page = pages.open(viewport=PHONE)
+    page.goto(f"{site}/guides/curl.html")
+    assert page.evaluate("document.documentElement.scrollWidth") == PHONE["width"]
+
+
+def test_the_button_copies_commands_without_their_prompts_and_output(pages, site: str) -> None:
+    page = pages.open(permissions=["clipboard-read", "clipboard-write"])
+    page.goto(f"{site}/reference/configuration.html")
+    page.locator("button[data-clipboard-target]").first.click()
+    copied = page.evaluate("navigator.clipboard.readText()")
+    # The block has a here document, and a command with output.
+    first_block = list(examples(ROOT / "docs/reference/configuration.md"))[:4]
+    commands = "".join(example.command for example in first_block)
+    assert [line for line in copied.splitlines() if line] == commands.splitlines()
+
+
+def test_the_search_finds_a_recipe_first_and_no_specification(pages, site: str) -> None:
+    page = pages.open()
+    page.goto(f"{site}/index.html?q=elect+a+leader")
+    links = page.locator(".md-search-result__link")
+    assert "guides/curl.html" in links.first.get_attribute("href")
+    index = page.request.get(f"{site}/search/search_index.json").json()
+    assert [row for row in index["docs"] if row["location"].startswith("internals/spec/")] == []
