@@ -1,4 +1,4 @@
-"""The procedure in docs/guides/back-up.md: copying a directory."""
+"""The procedure in docs/reference/backups.md: copying a directory."""
 
 import os
 import shutil

@@ -10,7 +10,7 @@ power_off 4
 
 three="10.0.1.10 10.0.1.11 10.0.1.12" guide=guides/migrate
 forward() { block 'Move a v2 cluster' $1 $guide; }
-back() { block 'Migrate back to etcd' $1 $guide; }
+back() { block 'Migrate back to etcd' $1 reference/import; }
 on_all() { echo "for ip in $three; do ssh root@\$ip '$1'; done"; }
 # v2 ADDRESS PATH [FLAG...]: a request of root, to etcd or etcdpy
 v2() { (cd "$d/workstation"; curl -fsS -m 60 --cacert both-ca.pem -u "root:$(cat etcd-password)" "https://$1:2379/v2/$2" "${@:3}" 2>>"$d/errors.log"); }
@@ -110,7 +110,7 @@ write_keys on-etcd
 move first
 
 home "back: step 1" "" "$(back 1)"
-start_etcd=$(sed -n 's/^Then run `\(systemctl [^`]*\)` on each machine.*/\1/p' "$src/docs/$guide.md")
+start_etcd=$(sed -n 's/^Then run `\(systemctl [^`]*\)` on each machine.*/\1/p' "$src/docs/reference/import.md")
 : "${start_etcd:?the guide does not start etcd}"
 home "back: step 2" '{"enabled":false}' "$(back 2); $(etcd_port 12379); $(on_all "$start_etcd")
   curl -fsS --retry 120 --retry-delay 1 --retry-all-errors --cacert etcd-ca.pem https://10.0.1.10:12379/v2/auth/enable"

@@ -19,7 +19,7 @@ home "an application's user" '"value":"up"' "$(block '3. Add a user for your app
 start_client
 
 home "its edits are taken over, and change no setting" Installed "etcdpy init prod | grep ETCD_MAX_WALS=9; $(install_all $three) | tee out; ! grep 'Changed ETCD' out"
-home "a shared setting" "Changed ETCD_SNAPSHOT_COUNT" "$(block 'Change a setting' 1 $page)"
+home "a shared setting" "Changed ETCD_SNAPSHOT_COUNT" "$(block 'Change a setting' 2 $page; block 'Change a setting' 1 $page)"
 
 home "a fourth machine is prepared" "does not start at boot" "etcdpy init prod 10.0.1.13; scp -r prod/10.0.1.13 root@10.0.1.13:
   ssh root@10.0.1.13 etcdpy install 10.0.1.13 --no-start"

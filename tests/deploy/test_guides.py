@@ -5,6 +5,7 @@ import re
 import secrets
 import sys
 from collections.abc import Iterator
+from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
@@ -126,6 +127,11 @@ def test_a_backup_is_turned_on_checked_and_used(machine: Machine) -> None:
     assert [one for one in ("restorable", "result: intact", "keys: 1") if one not in checks] == []
     assert "is encrypted" in host.run("etcdpy restore mnt/etcdpy-backup --dry-run || true")
     assert "result: intact" in host.follow("back-up", "snapshot save")
+
+    dry_run = get_block("docs/guides/back-up.md", "yesterday 14:00").text
+    # This backup is younger than a day.
+    now = datetime.now(UTC).isoformat()
+    assert "Dry run: would restore" in host.run(dry_run.replace("yesterday 14:00", now))
 
     host.run("etcdctl del /app/a")
     load = get_block("docs/guides/undo.md", "set -a").text

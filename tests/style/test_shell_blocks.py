@@ -33,20 +33,22 @@ _REASONS = {
         "docs/internals/testing.md": ("restart.sh",),
         "docs/start/production-cluster.md": ("sudo",),
         "docs/runbooks/index.md": ("journalctl",),
-        "docs/guides/back-up.md": ("systemctl stop",),
-        "docs/guides/migrate.md": ("/var/lib/etcdpy &&\nsystemctl start",),
+        "docs/reference/backups.md": ("systemctl stop",),
+        "docs/runbooks/free-space.md": ("--restart ||",),
+        "docs/reference/import.md": ("/var/lib/etcdpy &&\nsystemctl start",),
     },
     "needs Docker or Kubernetes": {
-        "docs/guides/kubernetes.md": (
-            *("updateRevision", "--show-only", "k3s server", "docker push", "backup.key"),
-            "--wait -f values.yaml",
-        ),
+        "docs/guides/kubernetes.md": ("docker push", "backup.key", "--wait -f values.yaml"),
+        "docs/reference/containers.md": ("updateRevision", "--show-only", "k3s server"),
     },
     "needs systemd, Docker or Kubernetes; tests/deploy runs the members or renders the chart": {
         "docs/start/production-cluster.md": ("systemctl enable",),
         "docs/guides/kubernetes.md": (
-            *("docker run", "endpoint health", "--from-literal=token", "restore='", "run --rm"),
-            *("rollout undo", "--set-string", "helm upgrade", "resize 5", "resize 3"),
+            *("docker run", "endpoint health", "--set-string", "helm upgrade"),
+        ),
+        "docs/reference/containers.md": (
+            *("--from-literal=token", "restore='", "run --rm", "rollout undo"),
+            *("resize 5", "resize 3"),
         ),
     },
     "needs systemd; tests/deploy/first_week.sh runs it": {
@@ -64,7 +66,7 @@ _REASONS = {
         ),
     },
     "needs systemd; tests/deploy/second_year.sh runs it": {
-        "docs/start/production-cluster.md": ("cluster.env",),
+        "docs/start/production-cluster.md": ("cluster.env", "etcdpy init prod &&\n(for"),
         "docs/guides/members.md": ("uninstall",),
         "docs/runbooks/lost-folder.md": ("etcdpy init", "etcdpy install"),
     },
@@ -87,8 +89,10 @@ _REASONS = {
     "tests/acceptance/test_v2_migration.py runs it": {
         "docs/guides/migrate.md": (
             *("--no-start", "pause --wait", "quorum=true", "import /var/lib/etcd/default"),
-            *("cluster status", "resume --wait", "etcdctl export", "_index", "etcdctl import"),
-            *("flock", "set -e; systemctl is-active", "mv /var/lib/etcd/default"),
+            *("cluster status", "resume --wait", "flock", "set -e; systemctl is-active"),
+        ),
+        "docs/reference/import.md": (
+            *("etcdctl export", "_index", "etcdctl import", "mv /var/lib/etcd/default"),
         ),
     },
     "tests/cli/etcdctl/test_undo_recipe.py runs it": {
@@ -100,6 +104,9 @@ _REASONS = {
     "tests/examples/test_lock_limits.py runs it": {
         "docs/guides/curl.md": ("./lock.sh -n", "/raw/once/"),
     },
+    "tests/examples/test_leader_election.py runs it": {
+        "docs/guides/curl.md": ("/elections/scheduler",),
+    },
     "tests/examples/test_curl_scripts.py runs it": {
         "docs/guides/curl.md": (
             *("CURL_CONFIG=", "./follow.sh", "./swap.sh", "./register.sh", "web.txt"),
@@ -107,7 +114,9 @@ _REASONS = {
         ),
     },
     "tests/deploy/test_guides.py runs it": {
-        "docs/guides/back-up.md": ("systemctl restart", 'backup list "', "snapshot save"),
+        "docs/guides/back-up.md": (
+            *("systemctl restart", 'backup list "', "snapshot save", "yesterday 14:00"),
+        ),
         "docs/guides/undo.md": ("set -a",),
         "docs/guides/upgrade.md": ("ln -s", "sed -i", "echo"),
         "docs/guides/members.md": ("resize 5", "cluster status", "resize 3"),
@@ -213,8 +222,8 @@ def test_the_playground_prints_its_endpoints(machine: Machine, block: str) -> No
 
 
 @pytest.mark.soak
-@runs("docs/guides/migrate.md", following="--follow", check="member list")
-@runs("docs/guides/migrate.md", once="2379 --name a")
+@runs("docs/reference/import.md", following="--follow", check="member list")
+@runs("docs/reference/import.md", once="2379 --name a")
 def test_a_running_cluster_is_imported(
     machine: Machine, following: str, check: str, once: str
 ) -> None:
@@ -246,7 +255,7 @@ def test_a_running_cluster_is_imported(
     assert '"Count" : 1\n' in machine.run(check)
 
 
-@runs("docs/guides/secure.md", block="--auth-token jwt")
+@runs("docs/reference/security.md", block="--auth-token jwt")
 def test_a_member_issues_json_web_tokens(machine: Machine, block: str) -> None:
     machine.serve(f"export ETCD_BCRYPT_COST=4\n{block}")
     machine.run("etcdctl user add root:secret; etcdctl auth enable")
@@ -256,7 +265,7 @@ def test_a_member_issues_json_web_tokens(machine: Machine, block: str) -> None:
 
 
 @pytest.mark.soak
-@runs("docs/guides/secure.md", block="role revoke guest")
+@runs("docs/reference/security.md", block="role revoke guest")
 def test_v2_authentication_is_enabled_after_v3(machine: Machine, block: str) -> None:
     machine.serve("etcdpy")
     machine.run("etcdctl user add root:V3_PASSWORD; etcdctl auth enable")
@@ -266,7 +275,7 @@ def test_v2_authentication_is_enabled_after_v3(machine: Machine, block: str) -> 
 
 
 @pytest.mark.soak
-@runs("docs/guides/secure.md", block="user add root:V3_PASSWORD")
+@runs("docs/reference/security.md", block="user add root:V3_PASSWORD")
 def test_v3_authentication_is_enabled_after_v2(machine: Machine, block: str) -> None:
     machine.serve("etcdpy")
     machine.run(f"{V2} user add root:V2_PASSWORD; {V2} auth enable")
@@ -276,7 +285,7 @@ def test_v3_authentication_is_enabled_after_v2(machine: Machine, block: str) -> 
 
 
 @pytest.mark.soak
-@runs("docs/guides/back-up.md", block="snapshot restore")
+@runs("docs/reference/backups.md", block="snapshot restore")
 def test_a_cluster_is_restored_from_a_snapshot(machine: Machine, block: str) -> None:
     old = machine.serve("etcdpy")
     machine.run("etcdctl put greeting hello; etcdctl snapshot save backup.db")
@@ -288,7 +297,7 @@ def test_a_cluster_is_restored_from_a_snapshot(machine: Machine, block: str) -> 
 
 
 @pytest.mark.soak
-@runs("docs/guides/back-up.md", with_etcdutl="etcdutl backup", with_etcdctl="etcdctl backup")
+@runs("docs/reference/backups.md", with_etcdutl="etcdutl backup", with_etcdctl="etcdctl backup")
 def test_a_stopped_member_is_copied(machine: Machine, with_etcdutl: str, with_etcdctl: str) -> None:
     machine.run("mkdir -p /var/lib/etcdpy /var/backups")
     member = machine.serve("etcdpy --data-dir /var/lib/etcdpy/data")
@@ -303,12 +312,8 @@ def test_a_stopped_member_is_copied(machine: Machine, with_etcdutl: str, with_et
 
 
 @pytest.mark.soak
-@runs(
-    "docs/guides/back-up.md",
-    listing="backup list backups",
-    alone="--data-dir restored.etcd",
-    together="backup.key --name infra0",
-)
+@runs("docs/guides/back-up.md", listing="backup list backups", alone="--data-dir restored.etcd")
+@runs("docs/reference/backups.md", together="backup.key --name infra0")
 def test_a_continuous_backup_is_restored(
     machine: Machine, *, listing: str, alone: str, together: str
 ) -> None:
@@ -340,8 +345,7 @@ def test_three_members_form_a_cluster(machine: Machine, start: str, check: str) 
 
 
 @pytest.mark.soak
-@pytest.mark.soak
-@runs("docs/guides/migrate.md", block="snapshot save")
+@runs("docs/reference/import.md", block="snapshot save")
 def test_v3_data_is_migrated(machine: Machine, block: str) -> None:
     machine.serve(f"etcdpy {FIRST_HOST} --listen-peer-urls http://10.0.1.10:2380")
     machine.run("etcdctl --endpoints 10.0.1.10:2379 put greeting hello")
@@ -350,7 +354,8 @@ def test_v3_data_is_migrated(machine: Machine, block: str) -> None:
 
 
 @pytest.mark.soak
-@runs("docs/guides/migrate.md", plan="default.etcd --dry-run", block="default.etcd --name")
+@runs("docs/reference/import.md", plan="default.etcd --dry-run")
+@runs("docs/guides/migrate.md", block="default.etcd --name")
 def test_a_directory_of_etcd_is_imported(machine: Machine, plan: str, block: str) -> None:
     shutil.copy(ROOT / "tests/cli/importing/data/etcd-3.7.1.tar.xz", machine.directory)
     machine.run("tar xf etcd-3.7.1.tar.xz")
@@ -506,14 +511,16 @@ def test_pip_installs_the_programs(checkout: Machine, block: str) -> None:
 @pytest.mark.soak
 @runs("docs/start/install.md", start="make run", export="$PWD/.venv/bin")
 @runs("docs/guides/bootstrap.md", restart="make cluster")
+@runs("README.md", write_and_read="colour")
 def test_members_run_from_a_checkout(
-    checkout: Machine, start: str, export: str, restart: str
+    checkout: Machine, *, start: str, export: str, restart: str, write_and_read: str
 ) -> None:
     member = checkout.serve(f"cd src\n{start}")
     assert checkout.run(f"cd src\n{export}etcdctl put a 1") == "OK\n"
     member.kill()
     cluster = checkout.start("cd src\nmake cluster", has_defaults=False)
     cluster.wait_for("ready at")
+    assert checkout.run(write_and_read) == "blue"
     (pid,) = re.findall(r"etcdpy2.log\) has process id (\d+)", cluster.output())
     os.kill(int(pid), signal.SIGTERM)
     wait_until(lambda: not Path("/proc", pid).exists(), LONG_DEADLINE_S, "the member's exit")

@@ -1,4 +1,4 @@
-"""`etcdpy import URL` against running servers. See docs/guides/migrate.md."""
+"""`etcdpy import URL` against running servers. See docs/reference/import.md."""
 
 import os
 import pty
