@@ -72,7 +72,10 @@ def run_all(names: Iterable[str], process_count: int, **options) -> Iterator[Res
 def _run_in_child(name: str, directory: Path, *, coverage=None, is_traced: bool = False) -> None:
     try:
         os.chdir(directory)
-        gc.disable()  # a finalizer would run in whichever simulated process has its turn
+        # A finalizer would run in whichever simulated process has its turn, and the trace would
+        # depend on the number of allocations. Members enable the collector after their start.
+        gc.disable()
+        gc.enable = lambda: None
         faulthandler.register(signal.SIGPROF, chain=True)
         signal.setitimer(signal.ITIMER_PROF, CPU_MAX_S)
         if coverage is not None:
