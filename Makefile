@@ -10,9 +10,9 @@
 #   make bench      measure etcdpy beside etcd
 #   make wheel      compiled wheels in dist/ for each Python on the PATH; `make run` uses them
 #   make package    a tarball, a .deb and an .rpm in dist/, with their own Python; needs micromamba
-#   make qualify    everything that a release must pass
+#   make qualify    everything that a release must pass; it leaves the files to publish in dist/
 #
-# docs/internals/testing.md describes the variables, and the targets for campaigns and releases.
+# docs/internals/testing.md describes the variables and the other targets, and releasing.md a release.
 
 PYTHON ?= python3
 TIER = quick

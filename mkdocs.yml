@@ -141,6 +141,7 @@ nav:
       - internals/observability.md
       - internals/formats.md
       - internals/testing.md
+      - internals/releasing.md
       - internals/evidence.md
       - internals/reasons.md
       - internals/simulation.md

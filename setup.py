@@ -270,6 +270,10 @@ class _ParallelBuild(build_ext):
         library, *loaders = self.extensions
         # Created here because the threads would race to create it.
         Path(self.build_temp, "build").mkdir(parents=True, exist_ok=True)
+        # The Pythons of conda and pyenv add their own folder as a search path for libraries. In a
+        # wheel, that would name a folder of the build machine, and we only need the C library.
+        linker = [word for word in self.compiler.linker_so if not word.startswith("-Wl,-rpath,")]
+        self.compiler.set_executables(linker_so=linker)
         pool = ThreadPoolExecutor(self.parallel or _count_jobs())
         try:
             objects = [

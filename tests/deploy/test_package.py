@@ -49,7 +49,7 @@ def run(*words: str | Path, fails: bool = False, **options) -> str:
 @pytest.fixture(scope="module")
 def tree(dist: Path) -> Iterator[Path]:
     """The unpacked tarball by its short name, in a folder that has a space and is open to all."""
-    (tarball,) = dist.glob("etcdpy-*-linux-amd64.tar.gz")
+    (tarball,) = dist.glob(f"etcdpy-{__version__}-*-linux-amd64.tar.gz")
     with tempfile.TemporaryDirectory(prefix="etcdpy package ") as folder:
         Path(folder).chmod(0o755)
         run("tar", "-C", folder, "-xf", tarball)
@@ -271,7 +271,7 @@ def test_no_binary_needs_more_than_the_libraries_of_rhel_8(tree: Path) -> None:
 def test_a_package_never_touches_the_build_in_use(
     dist: Path, tree: Path, debian: Path, kind: str
 ) -> None:
-    (file,), link = dist.glob(f"*.{kind}"), debian / "opt/etcdpy"
+    (file,), link = dist.glob(f"etcdpy-{__version__}-*.{kind}"), debian / "opt/etcdpy"
     # The root file system has no database of its packages.
     if kind == "deb":
         tool = ("dpkg", f"--root={debian}", "--log=/dev/null", "--force-depends,bad-path,unsafe-io")
@@ -298,7 +298,7 @@ def test_a_package_never_touches_the_build_in_use(
 def test_the_deb_is_installed_upgraded_to_and_rolled_back_on_real_systemd(dist: Path) -> None:
     if os.geteuid() != 0 or not shutil.which("apt-get"):
         pytest.skip("needs root on Debian")
-    (deb,) = dist.glob("*.deb")
+    (deb,) = dist.glob(f"etcdpy-{__version__}-*.deb")
     output = run(ROOT / "tests/deploy/package.sh", ROOT, env={**os.environ, "DEB": str(deb)})
     assert re.search(r"^package: (\d+) of \1 checks hold", output, re.MULTILINE), output
 

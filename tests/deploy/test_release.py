@@ -11,7 +11,6 @@ from datetime import date
 from pathlib import Path
 
 import pytest
-import yaml
 
 from etcdpy import __version__
 from tests.deploy import image
@@ -24,7 +23,8 @@ from tools import release
 NAME = f"etcdpy_server-{__version__}"
 #: The Dockerfile compiles with the command that `make release PYTHON=python3` runs.
 COMPILE = "make wheel PYTHON=python3"
-WORKFLOW = ROOT / ".github/workflows/ci.yml"
+#: The newest C library that a wheel may need, which is that of Ubuntu 22.04.
+GLIBC_MAX = (2, 35)
 CONDA_LOCK = "tools/package/locks/conda.txt"
 #: A fixed date, so that no test starts to fail when a series reaches its end of life.
 SUPPORTED_DAY = date(2027, 1, 1)
@@ -124,32 +124,6 @@ def test_the_lock_has_the_series_that_make_locks_chooses(name: str, variable: st
     assert f"\n{name}={series}." in (ROOT / CONDA_LOCK).read_text()
 
 
-@pytest.mark.skipif(not WORKFLOW.exists(), reason="needs the workflow")
-def test_the_c_library_of_the_wheels_does_not_depend_on_githubs_runners() -> None:
-    job = yaml.safe_load(WORKFLOW.read_text())["jobs"]["release"]
-    assert job["runs-on"] == "ubuntu-latest"
-    assert job["container"] == "ubuntu:22.04"
-
-
-@pytest.mark.skipif(not WORKFLOW.exists(), reason="needs the workflow")
-def test_the_workflow_releases_the_tags_version_on_every_python(small: Path) -> None:
-    steps = yaml.safe_load(WORKFLOW.read_text())["jobs"]["release"]["steps"]
-    (pythons,) = filter(None, (step.get("with", {}).get("python-version") for step in steps))
-    assert f"VERSIONS := {' '.join(pythons.split())}\n" in (ROOT / "Makefile").read_text()
-    (command,) = (step["run"] for step in steps if step.get("run", "").startswith("make release"))
-    path = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
-    done = subprocess.run(
-        ["sh", "-c", command],
-        cwd=small,
-        env={"PATH": path, "GITHUB_REF_NAME": "v1.2.4"},
-        capture_output=True,
-        text=True,
-        check=False,
-        timeout=BUILD_DEADLINE_S,
-    )
-    assert "release: VERSION is 1.2.4, but etcdpy/base/versions.py has 1.2.3" in done.stderr
-
-
 def test_without_their_tools_the_packages_are_left_out_unless_they_are_named(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]
 ) -> None:
@@ -180,12 +154,14 @@ def test_the_files_of_a_release_and_the_image_install_and_serve(
     dist: Path, network: Network, tmp_path: Path
 ) -> None:
     """One test, so that parallel workers do not each compile."""
-    (compiled,) = dist.glob(f"{NAME}-cp*manylinux*.whl")
+    (compiled,) = dist.glob(f"{NAME}-cp3{sys.version_info.minor}-*manylinux*.whl")
     sdist = dist / f"{NAME}.tar.gz"
     pure = dist / f"{NAME}-py3-none-any.whl"
     checked = subprocess.check_output(["sha256sum", "--check", "SHA256SUMS"], cwd=dist, text=True)
-    packages = [next(dist.glob(f"etcdpy-*.{suffix}")) for suffix in ("tar.gz", "deb", "rpm")]
-    files = (sdist, pure, compiled, *packages)
+    packages = [
+        next(dist.glob(f"etcdpy-{__version__}-*.{suffix}")) for suffix in ("tar.gz", "deb", "rpm")
+    ]
+    files = (sdist, pure, *dist.glob(f"{NAME}-cp*.whl"), *packages)
     assert set(checked.splitlines()) == {f"{path.name}: OK" for path in files}
     check_sdist(sdist)
 
@@ -205,6 +181,26 @@ def test_the_files_of_a_release_and_the_image_install_and_serve(
     for requirement in extras["optional-dependencies"]["s3"]:
         name = re.match(r"[\w-]+", requirement)[0]
         subprocess.run([root / "opt/etcdpy/bin/pip", "show", "--quiet", name], check=True)
+
+
+@pytest.mark.soak
+@pytest.mark.timeout(2 * BUILD_DEADLINE_S)
+def test_each_compiled_wheel_serves_on_its_python_and_needs_nothing_from_this_machine(
+    dist: Path, network: Network, tmp_path: Path
+) -> None:
+    wheels = sorted(dist.glob(f"{NAME}-cp*.whl"))
+    assert wheels
+    for wheel in wheels:
+        oldest_glibc = min(map(int, re.findall(r"manylinux_2_(\d+)", wheel.name)))
+        assert (2, oldest_glibc) <= GLIBC_MAX, wheel.name
+        python = "python3." + re.findall(r"-cp3(\d+)-", wheel.name)[0]
+        environment = tmp_path / python
+        subprocess.run([python, "-m", "venv", environment], check=True)
+        subprocess.run([environment / "bin/pip", "install", "--quiet", wheel], check=True)
+        (library,) = environment.glob("lib/python3.*/site-packages/etcdpy__mypyc*.so")
+        # Whoever can create such a folder on a user's machine could replace the C library.
+        assert "PATH)" not in subprocess.check_output(["readelf", "-d", library], text=True)
+        check_installation(network, python, environment / "bin", "(compiled)\n")
 
 
 def check_sdist(sdist: Path) -> None:

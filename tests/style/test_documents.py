@@ -34,6 +34,7 @@ OTHER_FLAGS = {
     "etcd-servers-overrides",
     "ignore-preflight-errors",
     "no-deps",  # of pip
+    *("notes", "verify-tag"),  # of gh
     "http1",  # of curl, as `--http1.1`
     "ignore-missing",  # of sha256sum
     "nosignature",  # of rpm
@@ -45,7 +46,7 @@ OTHER_FLAGS = {
     *("seed", "quick", "tests", "tier"),  # of `make mutants`
     "stall-members",  # of `make test`
     *("against", "allowed", "candidate"),  # of `make compatible`
-    *("minutes", "prepare", "table"),  # of `make qualify`
+    *("patch", "prepare", "table"),  # of `make qualify`
     *("build", "for", "from-literal", "replicas", "rm", "wait"),  # kubectl and docker compose
     *("from-file", "ignore-not-found"),  # of kubectl
     *("delete-emptydir-data", "field-selector", "force", "ignore-daemonsets", "limits"),

@@ -28,4 +28,5 @@ def test_the_stored_runs_are_from_one_commit_on_one_machine() -> None:
     first, *others = (run.machine for run in report.stored().values())
     assert [machine for machine in others if machine != first] == []
     if ".dev" not in __version__:
-        assert first["version"].partition(".dev")[0] == __version__
+        # A patch release keeps the figures of its minor release.
+        assert first["version"].split(".")[:2] == __version__.split(".")[:2]

@@ -13,6 +13,7 @@ from tools.qualify import parts, runner
 from tools.qualify.__main__ import main
 from tools.qualify.parts import STAGES, Part
 from tools.qualify.prerequisites import Prerequisite
+from tools.qualify.results import Result, save
 
 PARTS = [part for stage in STAGES for part in stage]
 PASSED = '<testcase name="a"/>'
@@ -41,16 +42,16 @@ def test_a_part_passes_only_if_its_cases_ran_and_passed(root, capsys):
     failed = '<testcase name="c"><failure/></testcase>'
     listed = {"a tool": "a reason"}
     expected = [
-        (Part("good", 1, reporting(PASSED)), "passed"),
-        (Part("listed", 1, reporting(PASSED + SKIPPED), skips=listed), "passed"),
-        (Part("counted", 1, "echo 3 seeds", r"(\d+) seeds"), "passed"),
-        (Part("skip", 1, reporting(PASSED + SKIPPED)), "1 skipped, first because needs a tool"),
-        (Part("all-skipped", 1, reporting(SKIPPED), skips=listed), "ran no tests"),
-        (Part("empty", 1, reporting("")), "ran no tests"),
-        (Part("silent", 1, "true"), "wrote no test report"),
-        (Part("failure", 1, reporting(failed)), "1 failed, first c"),
-        (Part("status", 1, f"{reporting(PASSED)}; exit 3"), "exit status 3"),
-        (Part("no-seeds", 1, "echo 0 seeds", r"(\d+) seeds"), "reported no passed cases"),
+        (Part("good", reporting(PASSED)), "passed"),
+        (Part("listed", reporting(PASSED + SKIPPED), skips=listed), "passed"),
+        (Part("counted", "echo 3 seeds", r"(\d+) seeds"), "passed"),
+        (Part("skip", reporting(PASSED + SKIPPED)), "1 skipped, first because needs a tool"),
+        (Part("all-skipped", reporting(SKIPPED), skips=listed), "ran no tests"),
+        (Part("empty", reporting("")), "ran no tests"),
+        (Part("silent", "true"), "wrote no test report"),
+        (Part("failure", reporting(failed)), "1 failed, first c"),
+        (Part("status", f"{reporting(PASSED)}; exit 3"), "exit status 3"),
+        (Part("no-seeds", "echo 0 seeds", r"(\d+) seeds"), "reported no passed cases"),
     ]
     assert main([], root, [[part for part, _ in expected]], []) == 1
     table = rows(capsys.readouterr().out)
@@ -61,8 +62,8 @@ def test_a_part_passes_only_if_its_cases_ran_and_passed(root, capsys):
 
 def test_a_run_resumes_and_named_parts_rerun_after_a_fix(root, capsys):
     stages = [
-        [Part("a", 1, f"printf a >>build/runs; {reporting(PASSED)}")],
-        [Part("b", 1, f"printf b >>build/runs; test -e build/fixed && {reporting(PASSED)}")],
+        [Part("a", f"printf a >>build/runs; {reporting(PASSED)}")],
+        [Part("b", f"printf b >>build/runs; test -e build/fixed && {reporting(PASSED)}")],
     ]
     first = commit(root)
     assert [main([], root, stages, []) for _ in range(2)] == [1, 1]
@@ -79,7 +80,7 @@ def test_a_run_resumes_and_named_parts_rerun_after_a_fix(root, capsys):
 
 
 def test_changes_before_or_during_a_run_are_rejected(root, capsys):
-    stages = [[Part("a", 1, f"printf a >>build/runs; touch edited; {reporting(PASSED)}")]]
+    stages = [[Part("a", f"printf a >>build/runs; touch edited; {reporting(PASSED)}")]]
     assert [main([], root, stages, []) for _ in range(2)] == [2, 2]
     assert "?? edited" in capsys.readouterr().err
     assert (root / "build/runs").read_text() == "a"
@@ -87,7 +88,7 @@ def test_changes_before_or_during_a_run_are_rejected(root, capsys):
     assert rows(capsys.readouterr().out)["a"][-1] == "not run"
 
 
-def test_a_part_over_its_budget_is_stopped_with_its_children(root, capsys, monkeypatch):
+def test_a_part_that_hangs_is_stopped_with_its_children(root, capsys, monkeypatch):
     child_path = root / "build/child"
     started = runner._Run.__init__
 
@@ -98,8 +99,9 @@ def test_a_part_over_its_budget_is_stopped_with_its_children(root, capsys, monke
     monkeypatch.setattr(runner._Run, "__init__", start_and_wait)
     monkeypatch.setattr(runner, "_CLEANUP_S", 0.01)
     command = "trap '' INT; sleep 600 & echo $! >build/new; mv build/new build/child; wait"
-    assert main(["--minutes", "0.0001"], root, [[Part("a", 10, command)]], []) == 1
-    assert rows(capsys.readouterr().out)["a"][-1] == "FAILED: exceeded its budget"
+    monkeypatch.setattr(runner, "HANG_LIMIT_MINUTES", 0.0001)
+    assert main([], root, [[Part("a", command)]], []) == 1
+    assert rows(capsys.readouterr().out)["a"][-1] == "FAILED: did not end in 0.0001 minutes"
 
     def has_ended() -> bool:
         try:
@@ -116,13 +118,31 @@ def test_prerequisites_are_installed_or_named_before_any_part_runs(root, capsys)
         Prerequisite("server", ["a"], "false", "touch build/server"),
         Prerequisite("unused", ["b"], "false", "true"),
     ]
-    assert main([], root, [[Part("a", 1, "touch build/ran")]], prerequisites) == 2
+    assert main([], root, [[Part("a", "touch build/ran")]], prerequisites) == 2
     assert capsys.readouterr().err.splitlines()[1:] == ["  server: touch build/server"]
     assert [path.name for path in (root / "build").glob("[!.]*")] == ["tool"]
 
 
-def test_the_budgets_fit_into_the_total():
-    assert sum(max(part.minutes for part in stage) for stage in STAGES) <= parts.TOTAL_MINUTES_MAX
+def test_a_patch_release_needs_its_subset_and_the_named_parts(root, capsys):
+    names = ("simulator", "console", "manual", "release")
+    stages = [[Part(name, f"echo {name} >>build/runs; {reporting(PASSED)}")] for name in names]
+    required = ["simulator", "manual", "release"]
+    # The second run finds nothing left to do.
+    for _ in range(2):
+        assert main(["--patch", "manual"], root, stages, []) == 0
+        assert (root / "build/runs").read_text().split() == required
+        assert list(rows(capsys.readouterr().out)) == required
+    assert main(["--table"], root, stages, []) == 1
+
+
+def test_the_total_time_counts_the_longest_part_of_each_stage(root, capsys):
+    stages = [[Part("a", "true"), Part("b", "true")], [Part("c", "true")]]
+    head = git(root, "rev-parse", "HEAD").strip()
+    (root / "build/qualify" / head).mkdir(parents=True)
+    for name, minutes in {"a": 5, "b": 7, "c": 1}.items():
+        save(root / "build/qualify", name, Result(head, "", 1, 0, minutes * 60))
+    assert main(["--table"], root, stages, []) == 0
+    assert "they took 8 minutes" in capsys.readouterr().out
 
 
 def runs_soak_tests(part: Part, path: Path) -> bool:
@@ -150,8 +170,9 @@ def test_exactly_one_part_runs_the_soak_tests_of_each_file():
 
 def test_the_parts_match_the_makefile_the_manual_and_the_files():
     versions = re.findall(r"^VERSIONS := (.+)$", (ROOT / "Makefile").read_text(), re.M)[0].split()
-    assert (versions[0], versions[-1]) == (parts.OLDEST, parts.NEWEST)
-    manual = (ROOT / "docs/internals/testing.md").read_text()
+    assert versions[-1] == parts.NEWEST
+    assert set(parts.PATCH_PARTS) <= {part.name for part in PARTS}
+    manual = (ROOT / "docs/internals/releasing.md").read_text()
     assert [part.name for part in PARTS if f"`{part.name}`" not in manual] == []
     paths = {word.removeprefix("--ignore=") for part in PARTS for word in part.selection}
     assert [path for path in paths if not (ROOT / path).exists()] == []

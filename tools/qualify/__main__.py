@@ -8,10 +8,9 @@ import subprocess
 import sys
 from collections.abc import Mapping, Sequence
 from contextlib import closing
-from dataclasses import replace
 from pathlib import Path
 
-from tools.qualify.parts import STAGES, Part
+from tools.qualify.parts import PATCH_PARTS, STAGES, Part
 from tools.qualify.prerequisites import PATH_FIRST, PREREQUISITES, Prerequisite, find_missing
 from tools.qualify.results import find_latest, format_table, save
 from tools.qualify.runner import run_stage
@@ -34,12 +33,16 @@ def main(
     """Return 0 if the latest result of every part is a pass, 2 if none could run, or else 1."""
     names = [part.name for stage in stages for part in stage]
     options = _parse(arguments, names)
+    if options.patch:
+        names = [name for name in names if name in (*PATCH_PARTS, *options.parts)]
     is_interrupted = False
     try:
         commits = _git(root, "rev-list", "HEAD").split()
         if not options.table:
             _require_unchanged(root, commits[0])
-            chosen = options.parts or [n for n in names if not _has_passed(root, commits[0], n)]
+            chosen = [name for name in names if not _has_passed(root, commits[0], name)]
+            if options.parts and not options.patch:
+                chosen = options.parts
             environment = _environment(root)
             if missing := find_missing(prerequisites, chosen, root, environment):
                 lines = "".join(f"\n  {needed.name}: {needed.remedy}" for needed in missing)
@@ -50,11 +53,7 @@ def main(
             print(f"The simulators begin at seed {options.seed}; --seed repeats that.")
             environment["QUALIFY_SEED"] = str(options.seed)
             for stage in stages:
-                parts = [
-                    replace(part, minutes=options.minutes or part.minutes)
-                    for part in stage
-                    if part.name in chosen
-                ]
+                parts = [part for part in stage if part.name in chosen]
                 _run(parts, root, commits[0], environment)
     except QualifyError as error:
         print(f"qualify: {error}", file=sys.stderr)
@@ -62,13 +61,15 @@ def main(
     except KeyboardInterrupt:
         print("Interrupted. Run the command again to resume.")
         is_interrupted = True
-    return max(_report(root, names), is_interrupted)
+    return max(_report(root, stages, names), is_interrupted)
 
 
 def _parse(arguments: Sequence[str], names: Sequence[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m tools.qualify", description=__doc__)
     parser.add_argument("parts", nargs="*", metavar="PART", help=", ".join(names))
-    parser.add_argument("--minutes", type=float, help="replace the budget of each part that runs")
+    parser.add_argument(
+        "--patch", action="store_true", help="require only the parts of a patch release, and PART"
+    )
     drawn = random.randrange(10**5, 10**9)  # CI has the low seeds
     parser.add_argument("--seed", type=int, default=drawn, help="the first seed (default: new)")
     parser.add_argument("--prepare", action="store_true", help="only check the prerequisites")
@@ -76,8 +77,6 @@ def _parse(arguments: Sequence[str], names: Sequence[str]) -> argparse.Namespace
     options = parser.parse_args(arguments)
     if unknown := [name for name in options.parts if name not in names]:
         parser.error(f"unknown part {unknown[0]}; choose from {', '.join(names)}")
-    if options.minutes is not None and not options.minutes > 0:
-        parser.error("--minutes must be positive")
     return options
 
 
@@ -88,13 +87,15 @@ def _has_passed(root: Path, commit: str, name: str) -> bool:
 
 def _environment(root: Path) -> dict[str, str]:
     kept = {name: value for name, value in os.environ.items() if not name.startswith(_DROPPED)}
+    if patience := os.environ.get("ETCDPY_PATIENCE"):  # it only lengthens the tests' deadlines
+        kept["ETCDPY_PATIENCE"] = patience
     path = [*(str(root / directory) for directory in PATH_FIRST), *os.get_exec_path()]
     return {**kept, "PATH": os.pathsep.join(path), "QUALIFY_PYTHON": sys.executable}
 
 
 def _run(parts: Sequence[Part], root: Path, commit: str, environment: Mapping[str, str]) -> None:
     for part in parts:
-        print(f"{part.name}: started, with a budget of {part.minutes:g} minutes", flush=True)
+        print(f"{part.name}: started", flush=True)
     with closing(run_stage(parts, root, root / _RESULTS, commit, environment)) as results:
         for part, result in results:
             # After an edit, the result would be recorded for code that it did not test.
@@ -103,7 +104,7 @@ def _run(parts: Sequence[Part], root: Path, commit: str, environment: Mapping[st
             print(f"{part.name}: {result.problem or 'passed'}", flush=True)
 
 
-def _report(root: Path, names: Sequence[str]) -> int:
+def _report(root: Path, stages: Sequence[Sequence[Part]], names: Sequence[str]) -> int:
     commits = _git(root, "rev-list", "HEAD").split()
     results = {name: find_latest(root / _RESULTS, commits, name) for name in names}
     passed = [result for result in results.values() if result and not result.problem]
@@ -111,6 +112,9 @@ def _report(root: Path, names: Sequence[str]) -> int:
     where = f", {earlier_count} of them on earlier commits" if earlier_count else ""
     print(f"\n{format_table(results)}\n")
     print(f"{commits[0][:8]}: {len(passed)} of {len(names)} parts passed{where}.")
+    durations_s = {name: result.duration_s for name, result in results.items() if result}
+    total_s = sum(max(durations_s.get(part.name, 0.0) for part in stage) for stage in stages)
+    print(f"Counting the longest part of each stage, they took {total_s / 60:.0f} minutes.")
     print(f"The logs are in {_RESULTS}, in a directory for each commit.")
     return int(len(passed) < len(names))
 

@@ -1,17 +1,24 @@
-"""The parts of the qualification, their time budgets and the skips that they may have."""
+"""The parts of the qualification, and the skips that they may have."""
 
 import shlex
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
-#: The first and the last of `VERSIONS` in the Makefile.
-OLDEST = "3.11"
+from etcdpy import __version__
+
+#: The last of `VERSIONS` in the Makefile. CI covers the first.
 NEWEST = "3.14"
-#: The limit for the sum of the stages' budgets, on two cores.
-TOTAL_MINUTES_MAX = 360
-#: How long a campaign starts new rounds. The rest of its budget is for the last round.
+#: Only a part that hangs should reach this: the longest takes about an hour on two slow cores.
+HANG_LIMIT_MINUTES = 240
+#: How long a campaign starts new rounds.
 CAMPAIGN_S = 240
-_ACCEPTANCE_MINUTES = 28
+#: What every patch release runs: the parts that guard data and upgrades, and the one that builds.
+PATCH_PARTS = (
+    *("simulator", "mutants", "archives", "installation", "alerts", "compatible"),
+    *("cluster-faults", "storage-faults", "certificates"),
+    *("disaster", "backup-faults", "client-faults", "kill-9"),
+    *("compare", "release", "fuzzer"),
+)
 
 #: The skip messages that every part may have, and why. Any other skip fails its part.
 SKIPS = {
@@ -28,9 +35,9 @@ SKIPS = {
 }
 COMPILED_SKIPS = {
     **SKIPS,
-    "the modules are compiled": "these tests patch code, so they run in the pure parts",
-    "only pure Python gives the advice": "it runs in the pure parts",
-    "needs git, make and a checkout": "the build is a copy, so these run in the pure parts",
+    "the modules are compiled": "these tests patch code, so they run in CI",
+    "only pure Python gives the advice": "it runs in CI",
+    "needs git, make and a checkout": "the build is a copy, so these run in CI",
 }
 #: Arguments that make pytest write its report. The default format rejects `record_property`.
 _REPORT = "-o junit_family=xunit1 --junitxml=$QUALIFY_REPORT"
@@ -38,14 +45,13 @@ _REPORT = "-o junit_family=xunit1 --junitxml=$QUALIFY_REPORT"
 
 @dataclass(frozen=True, slots=True)
 class Part:
-    """A shell command that must succeed within its budget.
+    """A shell command that must succeed.
 
     It runs in the project's root. `$QUALIFY_PYTHON` is the Python of the development environment,
     and `$QUALIFY_SEED` is the first of the seeds that were drawn for this run.
     """
 
     name: str
-    minutes: float
     command: str
     #: If set, the command writes no JUnit report to `$QUALIFY_REPORT`. Its output must match this
     #: pattern instead, whose group is the number of cases that ran.
@@ -56,32 +62,26 @@ class Part:
     selection: tuple[str, ...] = ()
 
 
-def _suite(name: str, minutes: float, python: str, options: str = "") -> Part:
+def _suite(name: str, python: str, options: str = "") -> Part:
     command = f'make test PYTHON=python{python} {options} ARGS="{_REPORT}"'
-    return Part(name, minutes, command, skips=COMPILED_SKIPS if "COMPILED" in options else SKIPS)
+    return Part(name, command, skips=COMPILED_SKIPS if "COMPILED" in options else SKIPS)
 
 
-def _soak(
-    name: str,
-    minutes: float,
-    *selection: str,
-    jobs: int = 0,
-    variables: str = "",
-) -> Part:
+def _soak(name: str, *selection: str, jobs: int = 0, variables: str = "") -> Part:
     arguments = shlex.join(["-m", "soak", "-n", str(jobs), "--dist=worksteal", *selection])
     pytest = f'"$QUALIFY_PYTHON" -m pytest {_REPORT} {arguments}'
     command = f"ETCDPY_SOAK_S={CAMPAIGN_S} {variables} {pytest}"
-    return Part(name, minutes, command, selection=selection)
+    return Part(name, command, selection=selection)
 
 
 def _acceptance(name: str, *selection: str) -> Part:
     command = f'"$QUALIFY_PYTHON" -m pytest {_REPORT} -m acceptance {shlex.join(selection)}'
-    return Part(f"acceptance-{name}", _ACCEPTANCE_MINUTES, command, selection=selection)
+    return Part(f"acceptance-{name}", command, selection=selection)
 
 
-def _simulate(name: str, minutes: float, arguments: str, counted: str) -> Part:
+def _simulate(name: str, arguments: str, counted: str) -> Part:
     command = f'"$QUALIFY_PYTHON" -m {arguments}'
-    return Part(name, minutes, command, count_pattern=rf"^(\d+) {counted}, 0 ")
+    return Part(name, command, count_pattern=rf"^(\d+) {counted}, 0 ")
 
 
 _KUBERNETES_TESTS = tuple(
@@ -97,7 +97,6 @@ _PUBLISHED_TESTS = ("tests/acceptance/test_published.py", "tests/acceptance/test
 #: Without the first directory on the PATH, `build/reference`, the tests find Debian 12's etcd.
 _WITH_ETCD_3_4 = Part(
     "etcd-3.4",
-    8,
     f'PATH=${{PATH#*:}} make test TIER=all REFERENCE=none ARGS="{_REPORT}'
     " -m '(live or needs) and not etcd_3_4'\"",
     skips={
@@ -107,43 +106,39 @@ _WITH_ETCD_3_4 = Part(
         "the real etcdutl is not on the PATH": "etcd 3.4 has none",
     },
 )
+_TEST_FILES = _soak("release", *_RELEASE_TESTS, variables="ETCDPY_DIST=dist")
+_BUILD_FILES = f"make release VERSION={__version__} FORMATS='tar deb rpm'"
+#: The files that this part builds and tests stay in dist/, and are the ones to publish.
+_RELEASE = replace(_TEST_FILES, command=f"{_BUILD_FILES} && {_TEST_FILES.command}")
 _NAMED_STAGES = (
     (
-        Part("check", 12, "make check", count_pattern=r"no issues found in (\d+) source files"),
-        _simulate("simulator", 12, "tests.simulation --first $QUALIFY_SEED --seeds 100", "seeds"),
-        _simulate("mutants", 12, "tests.simulation.mutants", "mutants"),
+        _simulate("simulator", "tests.simulation --first $QUALIFY_SEED --seeds 100", "seeds"),
+        _simulate("mutants", "tests.simulation.mutants", "mutants"),
     ),
     (
-        _soak("archives", 12, "tests/integration/test_archives.py"),
+        _soak("archives", "tests/integration/test_archives.py"),
         _soak(
             "installation",
-            12,
             "tests/packaging/test_wheel.py",
             "tests/packaging/test_over_installed.py",
             jobs=2,
         ),
         _soak(
             "alerts",
-            12,
             "tests/server/monitoring/test_prometheus.py",
             "tests/server/monitoring/test_problem_alert.py",
         ),
     ),
-    (Part("compatible", 10, "make compatible", count_pattern=r"^The tests of \w+: (\d+) passed"),),
-    # All tiers run once in each build, and once on the oldest and the newest Python.
-    (_suite("pure-oldest", 50, OLDEST, "TIER=all"),),
-    (_suite("pure-3.12", 8, "3.12"),),
-    (_suite("pure-3.13", 8, "3.13"),),
-    (_suite("pure-newest", 8, NEWEST),),
-    (_suite("compiled-oldest", 15, OLDEST, "COMPILED=1"),),
-    (_suite("compiled-newest", 45, NEWEST, "COMPILED=1 TIER=all"),),
+    (Part("compatible", "make compatible", count_pattern=r"^The tests of \w+: (\d+) passed"),),
+    # CI has run all tiers in pure Python, and the quick one compiled, on the oldest Python.
+    (_suite("pure-newest", NEWEST),),
+    (_suite("compiled-newest", NEWEST, "COMPILED=1 TIER=all"),),
     (_WITH_ETCD_3_4,),
     (
-        _soak("cluster-faults", 7, "tests/integration/test_faults.py", jobs=2),
-        _soak("storage-faults", 7, "tests/integration/storage/test_faults.py"),
+        _soak("cluster-faults", "tests/integration/test_faults.py", jobs=2),
+        _soak("storage-faults", "tests/integration/storage/test_faults.py"),
         _soak(
             "certificates",
-            7,
             "tests/http/tls/test_fuzz.py",
             # The other parts use Debian's Go, which matches Debian's copy of etcd's client.
             variables='ETCDPY_SOAK_S=20 PATH="$PWD/build/qualify/programs/go/bin:$PATH"',
@@ -152,21 +147,18 @@ _NAMED_STAGES = (
     (
         _soak(
             "disaster",
-            7,
             "tests/integration/disaster/test_restores.py",
             variables="ETCDPY_SOAK_S=120",  # one round, because S3 outages add minutes to each
         ),
-        _soak("backup-faults", 7, "tests/integration/disaster/test_target_faults.py"),
-        _soak("client-faults", 7, "tests/integration/test_python_clients.py"),
-        _soak(
-            "kill-9", 7, "tests/integration/test_durability.py", variables="ETCDPY_SOAK_ROUNDS=60"
-        ),
+        _soak("backup-faults", "tests/integration/disaster/test_target_faults.py"),
+        _soak("client-faults", "tests/integration/test_python_clients.py"),
+        _soak("kill-9", "tests/integration/test_durability.py", variables="ETCDPY_SOAK_ROUNDS=60"),
     ),
     # In one stage, these starve each other until handshakes and installations time out.
     (
         _acceptance("kubernetes", *_KUBERNETES_TESTS),
         _acceptance("patroni", *_PATRONI_TESTS),
-        _soak("deployments", _ACCEPTANCE_MINUTES, "tests/deploy", *_WITHOUT_RELEASE, jobs=2),
+        _soak("deployments", "tests/deploy", *_WITHOUT_RELEASE, jobs=2),
     ),
     (
         _acceptance("published", *_PUBLISHED_TESTS),
@@ -186,30 +178,24 @@ _NAMED_STAGES = (
         ),
     ),
     (
-        _soak("console", 9, "tests/server/console", jobs=2, variables=_ONE_CASE),
-        _soak("manual", 9, "tests/style", jobs=2),
-        _simulate("undo", 9, "tests.integration.undo --first $QUALIFY_SEED --time 240", "seeds"),
+        _soak("console", "tests/server/console", jobs=2, variables=_ONE_CASE),
+        _soak("manual", "tests/style", jobs=2),
+        _simulate("undo", "tests.integration.undo --first $QUALIFY_SEED --time 240", "seeds"),
     ),
     (
         _simulate(
             "whole-members",
-            15,
             "tests.simulation.whole --first $QUALIFY_SEED --enumerate --time 660",
             r"seeds, \d+ cases",
         ),
         _simulate(
             "lasting",
-            15,
             "tests.simulation.whole --first $QUALIFY_SEED --lasting --seeds 12",
             r"seeds, \d+ cases",
         ),
     ),
     # Alone, because it compares times. Repeating a long last case takes up to four minutes.
-    (
-        Part(
-            "compare", 12, "make compare ARGS=--minutes=8", count_pattern=r"^(\d+) cases, 0 failed"
-        ),
-    ),
+    (Part("compare", "make compare ARGS=--minutes=8", count_pattern=r"^(\d+) cases, 0 failed"),),
 )
 _SERVER_TESTS = ("tests/server", "tests/store", "tests/integration")
 _TOOL_TESTS = ("tests/cli", "tests/client")
@@ -220,7 +206,7 @@ def _sample(name: str, *paths: str, without: tuple[str, ...] = (), jobs: int = 2
     named = [word for stage in _NAMED_STAGES for part in stage for word in part.selection]
     ignored = [f"--ignore={path}" for path in (*named, *without) if path.startswith(paths)]
     variables = f"ETCDPY_SOAK_EXAMPLES=1 {_ONE_CASE}"
-    return _soak(f"soak-{name}", 28, *paths, *ignored, jobs=jobs, variables=variables)
+    return _soak(f"soak-{name}", *paths, *ignored, jobs=jobs, variables=variables)
 
 
 #: The parts of one stage run at the same time. Quick stages come first, to report failures early.
@@ -232,9 +218,9 @@ STAGES: tuple[tuple[Part, ...], ...] = (
         # Everything else, so that a new folder is never left out.
         _sample("other", "tests", without=(*_SERVER_TESTS, *_TOOL_TESTS)),
     ),
-    # The release's tests share one build. The fuzzer takes the core that much of it leaves idle.
+    # Last, so that the files are built once. The fuzzer takes the core that the build leaves idle.
     (
-        _soak("release", 50, *_RELEASE_TESTS, variables="ETCDPY_DIST="),
-        _simulate("fuzzer", 22, "tests.fuzz --seed $QUALIFY_SEED --time 1200", "inputs"),
+        _RELEASE,
+        _simulate("fuzzer", "tests.fuzz --seed $QUALIFY_SEED --time 1200", "inputs"),
     ),
 )

@@ -4,11 +4,14 @@ Programs that can be unpacked under build/ are installed there. System packages 
 because installing them changes the machine and starts services.
 """
 
+import re
 import subprocess
 from collections.abc import Iterable, Mapping, Sequence
 from fnmatch import fnmatch
 from pathlib import Path
 from typing import NamedTuple
+
+from etcdpy import __version__
 
 #: A download from conda-forge takes a minute or two.
 _DEADLINE_S = 900
@@ -61,7 +64,7 @@ def _python(version: str, *parts: str) -> Prerequisite:
     name = f"python{version}"
     remedy = f"{_create(f'{_PROGRAMS}/{name}', f'python={version}')} && {_link(name)}"
     probe = f"{name} -c 'import ensurepip, venv'"
-    return Prerequisite(name, ("installation", *parts), probe, remedy, is_automatic=True)
+    return Prerequisite(name, ("installation", "release", *parts), probe, remedy, is_automatic=True)
 
 
 _KUBERNETES = "kubernetes-server=1.34 kubernetes-client=1.34"
@@ -101,9 +104,9 @@ PREREQUISITES = (
         "IFS=:; for d in $PATH; do $d/etcd --version; done | grep 'etcd Version: 3.4'",
         "apt-get install etcd-server etcd-client, on Debian 12",
     ),
-    _python("3.11", "*-oldest"),
-    _python("3.12", "*-3.12"),
-    _python("3.13", "*-3.13"),
+    _python("3.11"),
+    _python("3.12"),
+    _python("3.13"),
     _python("3.14", "*-newest"),
     Prerequisite(
         "Prometheus",
@@ -136,6 +139,12 @@ PREREQUISITES = (
     ),
     *(_debian(name, f"command -v {name}", ["acceptance-*"]) for name in ("caddy", "haproxy")),
     Prerequisite("micromamba", ["release"], "command -v micromamba", "see docs/start/install.md"),
+    Prerequisite(
+        f"a section for {__version__} in CHANGELOG.md",
+        ["release"],
+        f"grep -E '^## {re.escape(__version__)}( |$)' CHANGELOG.md",
+        "set the version, as docs/internals/releasing.md says",
+    ),
     _debian("rpm", "command -v rpmbuild", ["release"]),
     _debian("iproute2", "command -v ip", (*_ALL_TESTS, "fuzzer")),
     _debian("shellcheck", "command -v shellcheck", _SUITES),

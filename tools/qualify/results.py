@@ -14,7 +14,6 @@ class Result(NamedTuple):
     case_count: int
     skip_count: int
     duration_s: float
-    budget_s: float
 
 
 def result_path(directory: Path, commit: str, name: str) -> Path:
@@ -35,16 +34,18 @@ def find_latest(directory: Path, commits: Sequence[str], name: str) -> Result | 
     for commit in commits:
         path = result_path(directory, commit, name)
         if path.exists():
-            return Result(**json.loads(path.read_text()))
+            saved = json.loads(path.read_text())
+            # The runs for earlier releases have saved further fields.
+            return Result(*(saved[field] for field in Result._fields))
     return None
 
 
 def format_table(results: Mapping[str, Result | None]) -> str:
     """Return a Markdown table with one row for each part."""
-    rows = [("Part", "Commit", "Cases", "Allowed skips", "Minutes", "Budget", "Result")]
+    rows = [("Part", "Commit", "Cases", "Allowed skips", "Minutes", "Result")]
     for name, result in results.items():
         if result is None:
-            rows.append((name, "", "", "", "", "", "not run"))
+            rows.append((name, "", "", "", "", "not run"))
             continue
         rows.append(
             (
@@ -53,7 +54,6 @@ def format_table(results: Mapping[str, Result | None]) -> str:
                 str(result.case_count),
                 str(result.skip_count),
                 f"{result.duration_s / 60:.1f}",
-                f"{result.budget_s / 60:g}",
                 f"FAILED: {result.problem}" if result.problem else "passed",
             )
         )

@@ -1,4 +1,4 @@
-"""Runs the parts of one stage within their budgets, and decides whether each has passed."""
+"""Runs the parts of one stage, and decides whether each has passed."""
 
 import os
 import re
@@ -12,7 +12,7 @@ from xml.etree import ElementTree
 
 import psutil
 
-from tools.qualify.parts import Part
+from tools.qualify.parts import HANG_LIMIT_MINUTES, Part
 from tools.qualify.results import Result, result_path
 
 _POLL_S = 0.05
@@ -42,19 +42,18 @@ class _Run:
             )
 
     def maybe_finish(self, commit: str) -> Result | None:
-        """Return the result, if the command has exited or has used up its budget."""
+        """Return the result, if the command has exited or seems to hang."""
         status = self._process.poll()
-        budget_s = self.part.minutes * 60
         duration_s = time.monotonic() - self._started_s
-        if status is None and duration_s <= budget_s:
+        if status is None and duration_s <= HANG_LIMIT_MINUTES * 60:
             return None
         self.stop()
         problem, case_count, skip_count = self._read_output()
         if status is None:
-            problem = "exceeded its budget"
+            problem = f"did not end in {HANG_LIMIT_MINUTES:g} minutes"
         elif status:
             problem = f"exit status {status}" + (f", {problem}" if problem else "")
-        return Result(commit, problem, case_count, skip_count, duration_s, budget_s)
+        return Result(commit, problem, case_count, skip_count, duration_s)
 
     def stop(self) -> None:
         """End the process group, and the servers that the tests started in other groups."""
