@@ -53,7 +53,7 @@ _REASONS = {
     },
     "needs systemd; tests/deploy/first_week.sh runs it": {
         "docs/start/production-cluster.md": (
-            *("--backup-url", "user add", "etcdpy verify", "--data default", "prod 10.0.1.13"),
+            *("--backup-url /mnt", "user add", "etcdpy verify", "--data default", "prod 10.0.1.13"),
         ),
         "docs/guides/secure.md": ("user passwd", "--client-cert-auth", "app-key.pem"),
         "docs/runbooks/certificates.md": ("--restart ||",),
