@@ -88,8 +88,8 @@ def build_packages(environment: Mapping[str, str], folder: Path) -> list[Path]:
 def install(files: list[Path], dist: Path, version: str, began_s: float) -> None:
     """Replace the files of `version` in `dist`, and write their checksums last."""
     dist.mkdir(exist_ok=True)
-    # A wheel left by `make wheel` has the same version, but may come from other sources.
-    for old in (dist / CHECKSUMS, *dist.glob(f"*-{version}-*.whl")):
+    # `make wheel` and `make package` leave files of the same version, but maybe of other sources.
+    for old in (dist / CHECKSUMS, *dist.glob(f"*-{version}-*")):
         old.unlink(missing_ok=True)
     lines = []
     for path in files:

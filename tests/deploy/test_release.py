@@ -190,6 +190,11 @@ def test_each_compiled_wheel_serves_on_its_python_and_needs_nothing_from_this_ma
 ) -> None:
     wheels = sorted(dist.glob(f"{NAME}-cp*.whl"))
     assert wheels
+    if os.environ.get("ETCDPY_DIST"):
+        # `make wheel` passes over a Python that does not work, but a release needs them all.
+        supported = re.search(r"^VERSIONS := (.*)", (ROOT / "Makefile").read_text(), re.M)[1]
+        tags = [f"cp{version.replace('.', '')}" for version in supported.split()]
+        assert [wheel.name.split("-")[2] for wheel in wheels] == tags
     for wheel in wheels:
         oldest_glibc = min(map(int, re.findall(r"manylinux_2_(\d+)", wheel.name)))
         assert (2, oldest_glibc) <= GLIBC_MAX, wheel.name

@@ -6,6 +6,7 @@ from pathlib import Path
 import psutil
 import pytest
 
+from tests.harness import releases
 from tests.harness.process import wait_until
 from tests.style.files import ROOT
 from tests.style.repositories import commit, git
@@ -133,6 +134,17 @@ def test_a_patch_release_needs_its_subset_and_the_named_parts(root, capsys):
         assert (root / "build/runs").read_text().split() == required
         assert list(rows(capsys.readouterr().out)) == required
     assert main(["--table"], root, stages, []) == 1
+
+
+def test_the_results_of_the_previous_release_do_not_count(root, monkeypatch, capsys):
+    stages = [[Part("a", reporting(PASSED))]]
+    released = commit(root)
+    assert main([], root, stages, []) == 0
+    commit(root)
+    monkeypatch.setattr(releases, "PREVIOUS", released)
+    capsys.readouterr()
+    assert main(["--table"], root, stages, []) == 1
+    assert rows(capsys.readouterr().out)["a"][-1] == "not run"
 
 
 def test_the_total_time_counts_the_longest_part_of_each_stage(root, capsys):

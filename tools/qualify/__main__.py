@@ -10,6 +10,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import closing
 from pathlib import Path
 
+from tests.harness import releases
 from tools.qualify.parts import PATCH_PARTS, STAGES, Part
 from tools.qualify.prerequisites import PATH_FIRST, PREREQUISITES, Prerequisite, find_missing
 from tools.qualify.results import find_latest, format_table, save
@@ -37,10 +38,10 @@ def main(
         names = [name for name in names if name in (*PATCH_PARTS, *options.parts)]
     is_interrupted = False
     try:
-        commits = _git(root, "rev-list", "HEAD").split()
+        head = _git(root, "rev-parse", "HEAD")
         if not options.table:
-            _require_unchanged(root, commits[0])
-            chosen = [name for name in names if not _has_passed(root, commits[0], name)]
+            _require_unchanged(root, head)
+            chosen = [name for name in names if not _has_passed(root, head, name)]
             if options.parts and not options.patch:
                 chosen = options.parts
             environment = _environment(root)
@@ -54,7 +55,7 @@ def main(
             environment["QUALIFY_SEED"] = str(options.seed)
             for stage in stages:
                 parts = [part for part in stage if part.name in chosen]
-                _run(parts, root, commits[0], environment)
+                _run(parts, root, head, environment)
     except QualifyError as error:
         print(f"qualify: {error}", file=sys.stderr)
         return 2
@@ -105,13 +106,15 @@ def _run(parts: Sequence[Part], root: Path, commit: str, environment: Mapping[st
 
 
 def _report(root: Path, stages: Sequence[Sequence[Part]], names: Sequence[str]) -> int:
-    commits = _git(root, "rev-list", "HEAD").split()
+    head = _git(root, "rev-parse", "HEAD")
+    # The results of the previous release's qualification say nothing about this one.
+    commits = _git(root, "rev-list", "--ignore-missing", head, f"^{releases.PREVIOUS}").split()
     results = {name: find_latest(root / _RESULTS, commits, name) for name in names}
     passed = [result for result in results.values() if result and not result.problem]
-    earlier_count = sum(result.commit != commits[0] for result in passed)
+    earlier_count = sum(result.commit != head for result in passed)
     where = f", {earlier_count} of them on earlier commits" if earlier_count else ""
     print(f"\n{format_table(results)}\n")
-    print(f"{commits[0][:8]}: {len(passed)} of {len(names)} parts passed{where}.")
+    print(f"{head[:8]}: {len(passed)} of {len(names)} parts passed{where}.")
     durations_s = {name: result.duration_s for name, result in results.items() if result}
     total_s = sum(max(durations_s.get(part.name, 0.0) for part in stage) for stage in stages)
     print(f"Counting the longest part of each stage, they took {total_s / 60:.0f} minutes.")
