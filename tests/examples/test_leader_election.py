@@ -26,6 +26,7 @@ SCHEDULER = """#!/bin/sh
 echo $PPID > $NAME.job
 echo $NAME >> leaders
 until [ -e $NAME.exit ] || [ -e done ]; do sleep 0.05; done
+exit 7
 """
 
 
@@ -117,7 +118,7 @@ def test_a_leader_steps_down_when_its_program_exits_or_it_is_stopped(
     first = election.wait_for_leader(1)
     (reader.directory / f"{first}.exit").touch()
     second = election.wait_for_leader(2)
-    election.candidates[first].finish()
+    election.candidates[first].finish(status=7)
     os.kill(int(reader.read(f"{second}.pid")), signal.SIGTERM)
     third = election.wait_for_leader(3)
     assert {first, second, third} == set(NAMES)

@@ -87,9 +87,9 @@ class Process:
 
         wait_until(has_appeared, LONG_DEADLINE_S, f"{text!r} from {self._text}")
 
-    def finish(self) -> str:
-        """Wait for a successful exit, and return the output."""
-        assert self._shell.wait(LONG_DEADLINE_S) == 0, f"{self._text}\n{self.output()}"
+    def finish(self, status: int = 0) -> str:
+        """Wait for an exit with `status`, and return the output."""
+        assert self._shell.wait(LONG_DEADLINE_S) == status, f"{self._text}\n{self.output()}"
         return self.output()
 
     def kill(self) -> None:

@@ -170,7 +170,7 @@ def test_every_signal_that_would_end_lock_goes_to_the_command(ctl, start):
 def test_the_lock_covers_the_child_of_a_killed_shell(send, number, ctl, start, tmp_path):
     work = tmp_path / "work.sh"
     work.write_text(
-        "trap '' HUP; trap 'echo stopping' TERM; echo started\n"
+        "trap : HUP; trap 'echo stopping' TERM; echo started\n"
         f"until [ -e {tmp_path}/go ]; do sleep 0.05; done 2>/dev/null"
     )
     words = ("lock", "--ttl=600", "door", "--", "sh", "-c", f"sh {work}; :")
@@ -182,6 +182,71 @@ def test_the_lock_covers_the_child_of_a_killed_shell(send, number, ctl, start, t
         (tmp_path / "go").touch()
         assert holder.end()[0] == 255
     assert ctl("count", "door/") == "0\n"
+
+
+def test_a_service_that_the_command_started_with_nohup_outlives_an_interrupt(start):
+    script = "nohup sh -c 'echo $$; exec sleep 600' & exec sleep 600"
+    with start(WITH_DEFAULT_SIGNALS, "lock", "door", "--", "sh", "-c", script) as holder:
+        holder.wait_for("\n")
+        holder.send(SIGTERM)
+        assert holder.end() == (255, "Error: signal: terminated\n")
+        assert is_running(holder.out.strip())
+
+
+#: Makes the terminal in its first argument the controlling one, and then runs a program.
+_ON_TERMINAL = """
+import os, sys
+os.open(sys.argv[1], os.O_RDWR)
+os.execvp(sys.argv[2], sys.argv[2:])
+"""
+#: Like an interactive shell, this outlives the hangup for long enough to signal its jobs.
+_SHELL = ("sh", "-c", 'trap : HUP; "$@"; :', "sh")
+
+
+@pytest.mark.parametrize(("shell", "received"), [(_SHELL, ["USR1"]), ((), ["HUP", "USR1"])])
+def test_a_hangup_is_passed_on_only_if_no_shell_sends_it_to_the_command(shell, received, start):
+    outside, inside = os.openpty()
+    program = (sys.executable, "-c", _ON_TERMINAL, os.ttyname(inside), *shell)
+    traps = "trap 'echo HUP' HUP; trap 'echo USR1' USR1"
+    script = f"{traps}; echo $PPID; while :; do sleep 0.05; done"
+    words = ("lock", "--ttl=600", "door", "--", "bash", "-c", script)
+    with start((*program, *WITH_DEFAULT_SIGNALS), *words) as holder:
+        holder.wait_for("\n")
+        etcdctl = int(holder.out)
+        os.close(inside)
+        os.close(outside)
+        if shell:
+            os.kill(etcdctl, signal.SIGHUP)  # a real shell sends it to the command too
+        os.kill(etcdctl, signal.SIGUSR1)
+        holder.wait_for("USR1")
+        assert holder.out.split()[1:] == received
+
+
+#: Runs a program as a background job of a terminal with `stty tostop`.
+_WITH_TOSTOP = """
+import os, subprocess, sys, termios
+outside, inside = os.openpty()
+os.open(os.ttyname(inside), os.O_RDWR)
+settings = termios.tcgetattr(inside)
+settings[3] |= termios.TOSTOP
+termios.tcsetattr(inside, termios.TCSANOW, settings)
+job = subprocess.Popen(sys.argv[1:], stderr=inside, process_group=0)
+while True:
+    print(os.read(outside, 4096).decode(), end="", flush=True)
+"""
+
+
+def test_the_notice_of_orphans_gets_through_to_a_terminal_that_stops_background_output(start):
+    program = (sys.executable, "-c", _WITH_TOSTOP, *WITH_DEFAULT_SIGNALS)
+    script = "sleep 600 & echo $PPID; wait"
+    with start(program, "lock", "--ttl=600", "door", "--", "sh", "-c", script) as holder:
+        holder.wait_for("\n")
+        etcdctl = int(holder.out)
+        try:
+            os.kill(etcdctl, SIGTERM)
+            holder.wait_for("the command has left processes behind")
+        finally:
+            os.killpg(etcdctl, signal.SIGKILL)
 
 
 def test_a_command_that_ends_by_itself_may_leave_a_process_behind(start):

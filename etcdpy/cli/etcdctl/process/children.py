@@ -77,16 +77,32 @@ class Job(NamedTuple):
         """Return the IDs of the child and its descendants, as far as they are still running.
 
         A process group of its own would cut the child off from the terminal, so descendants are
-        looked up in /proc. The variables identify those whose parent has exited, except daemons,
-        which have left our session. Without /proc, only the child itself is found.
+        looked up in /proc. The variables identify those whose parent has exited, unless they
+        were detached on purpose. Without /proc, only the child itself is found.
         """
         roots = {self.child.pid} if self.child.returncode is None else set()
         entries = {name + b"=" + value for name, value in self.variables.items()}
         for pid in _list_processes():
             with suppress(OSError):
-                if os.getsid(pid) == os.getsid(0) and entries <= _read_environment_of(pid):
+                if not _is_detached(pid) and entries <= _read_environment_of(pid):
                     roots.add(pid)
         return _with_descendants(roots)
+
+
+def _is_detached(pid: int) -> bool:
+    """Return whether a process has left our session, or runs under a `nohup` that we do not."""
+    if os.getsid(pid) != os.getsid(0):
+        return True
+    return _ignores_hangup(pid) and signal.getsignal(signal.SIGHUP) != signal.SIG_IGN
+
+
+def _ignores_hangup(pid: int) -> bool:
+    with open(f"/proc/{pid}/status", "rb") as file:
+        for line in file:
+            if line.startswith(b"SigIgn:"):
+                ignored_mask = int(line.split()[1], 16)  # its lowest bit is for signal 1
+                return bool(ignored_mask & (1 << (signal.SIGHUP - 1)))
+    return False
 
 
 def _read_environment_of(pid: int) -> set[bytes]:

@@ -76,9 +76,15 @@ def test_max_wait_gives_up_and_leaves_no_key(ctl: Etcdctl) -> None:
     assert "negative" in ctl("lock", "--max-wait=-1s", "gate", code=128)
 
 
-@pytest.mark.parametrize("options", [(), ("--ttl=3600",)])
-def test_max_wait_names_a_key_that_is_no_lock(options: tuple[str, ...], ctl: Etcdctl) -> None:
-    ctl("put", "archive/last-run", "monday", *options)
+def test_a_key_with_a_lease_holds_the_lock_until_it_expires(ctl: Etcdctl) -> None:
+    """With such a key, a script lets a job run only once in a period."""
+    ctl("put", "mail/pause", "on", "--ttl=3600")
+    with Running(ETCDCTL, [ctl.member.client_url], "lock", "--max-wait=0", "mail", "pwd") as job:
+        assert job.end() == (75, "")
+
+
+def test_max_wait_names_a_key_that_is_no_lock(ctl: Etcdctl) -> None:
+    ctl("put", "archive/last-run", "monday")
     with Running(ETCDCTL, [ctl.member.client_url], "lock", "--max-wait=0", "archive", "pwd") as job:
         code, error = job.end()
         assert (code, job.out) == (1, "")

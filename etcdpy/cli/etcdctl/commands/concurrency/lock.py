@@ -195,15 +195,13 @@ def _wait_for_turn(
 
 
 def _find_foreign_owner(client: Client, name: bytes, *, has_deadline: bool) -> bytes | None:
-    """Return the oldest key under the name, if no client is going to release it as a lock.
+    """Return the oldest key under the name, if it has no lease, and so never expires.
 
     Younger keys do not matter yet, because the owner may delete them before it finishes.
     """
     request = contention.owner_request(name).encode()
     for oldest in client.call("KV/Range", request, RangeResponse, has_deadline=has_deadline).kvs:
-        # The holder of a nested lock, such as `name/part`, also releases its key.
-        lock_name = oldest.key.rpartition(b"/")[0]
-        if not oldest.lease or oldest.key != contention.key_of(lock_name, oldest.lease):
+        if not oldest.lease:
             return oldest.key
     return None
 

@@ -57,6 +57,7 @@ class Session:
             self._restart_timer(client.timeout_s if has_deadline else None)
         self._grace_s = min(_GRACE_MAX_S, lease.TTL / 10)
         self._has_ended = False
+        self._had_terminal = _find_foreground_group() is not None
         self._signals = Signals()
         self.wakeup = self._signals.wakeup
         channel.cancellation = self._closed = Cancellation()
@@ -120,7 +121,7 @@ class Session:
             self._check_lease(job)
             while (number := self._next_ending_signal(job)) is not None:
                 is_interrupted = True
-                if not _is_from_keyboard(number):
+                if not self._is_from_terminal(number):
                     job.child.send_signal(number)
             self.wakeup.wait(self._left_s() - self._grace_s)
         # A signal to the process group can end the command before we see it. What the command has
@@ -133,13 +134,10 @@ class Session:
         """End what the command has left running, as a killed shell does. Raises: CtlError."""
         if not job.find_processes():
             return
-        with suppress(OSError):  # the terminal is gone after a SIGHUP
-            print(
-                "etcdctl: the command has left processes behind; holding the lock until they end,"
-                f" and sending them SIGTERM in {_ORPHAN_GRACE_S:.0f} s",
-                file=sys.stderr,
-                flush=True,
-            )
+        _print_notice(
+            "the command has left processes behind; holding the lock until they end,"
+            f" and sending them SIGTERM in {_ORPHAN_GRACE_S:.0f} s"
+        )
         terminate_s: float | None = monotonic() + _ORPHAN_GRACE_S
         while orphans := job.find_processes():
             self._check_lease(job)
@@ -147,9 +145,18 @@ class Session:
                 children.send(orphans, signal.SIGTERM)
                 terminate_s = None
             while (number := self._next_ending_signal(job)) is not None:
-                if not _is_from_keyboard(number):
+                if not self._is_from_terminal(number):
                     children.send(orphans, number)
             self.wakeup.wait(min(_POLL_S, self._left_s() - self._grace_s))
+
+    def _is_from_terminal(self, number: int) -> bool:
+        """Return whether a key or a hangup has caused this signal, so the command has it too."""
+        foreground_group = _find_foreground_group()
+        if number == signal.SIGHUP:
+            # The kernel tells only the session's leader of a hangup, and that tells its jobs.
+            has_hung_up = self._had_terminal and foreground_group is None
+            return has_hung_up and os.getsid(0) != os.getpid()
+        return number in _KEYBOARD_SIGNALS and foreground_group == os.getpgrp()
 
     def _check_lease(self, job: Job) -> None:
         """Kill the command if the lease is gone or about to expire. Raises: CtlError then."""
@@ -204,12 +211,18 @@ class Session:
             self.lose()
 
 
-def _is_from_keyboard(number: int) -> bool:
-    """Return whether a key such as Ctrl-C sends this signal to us, and so also to the command."""
-    if number not in _KEYBOARD_SIGNALS:
-        return False
+def _find_foreground_group() -> int | None:
+    """Return the process group that our terminal's keys signal, or None without a terminal."""
     try:
         with open("/dev/tty", "rb", buffering=0) as terminal:
-            return os.tcgetpgrp(terminal.fileno()) == os.getpgrp()
+            return os.tcgetpgrp(terminal.fileno())
     except OSError:
-        return False
+        return None
+
+
+def _print_notice(text: str) -> None:
+    # After `stty tostop`, each attempt to write would raise SIGTTOU, which we catch, forever.
+    previous_mask = signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTTOU])
+    with suppress(OSError):  # the terminal is gone after a SIGHUP
+        print(f"etcdctl: {text}", file=sys.stderr, flush=True)
+    signal.pthread_sigmask(signal.SIG_SETMASK, previous_mask)
