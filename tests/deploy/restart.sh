@@ -4,7 +4,7 @@
 #   restart.sh CHECKOUT
 # SECTIONS="..." selects from `every` below. Each section has its own machines, and JOBS of them run side by side.
 # Each section ends with "SECTION: N of M checks hold". Exit 0 only where all do.
-every='upgrade setting machines mistakes renewal authority files first forms'
+every='upgrade setting machines mistakes renewal authority stolen files first forms'
 if [ -z "${SECTION:-}" ]; then
   . "$(dirname "$0")/machines.sh"; prepare
   once sudo sh -c 'apt-get -o APT::Sandbox::User=root download sudo && mv sudo_*.deb sudo.deb'
@@ -220,6 +220,42 @@ section_authority() {
   set_to ETCD_SNAPSHOT_COUNT=6000
   ends "the form for expired certificates" 0 "$(block 'If they have already expired' 1 runbooks/certificates)"; says "install 10.0.1.12 --restart"
   ends "and the loop after it" "$restarted" "$loop"
+}
+
+# The thief has a copy of the folder, and saves the certificate that a member shows after each rollout.
+section_stolen() {
+  local runbook=runbooks/lost-folder updated="Updated Updated Updated 0" give_ca='cp prod/ca.pem new; mv new client-ca.pem' i
+  local rollout=$(block 'Change a setting' 1 $page) token=$(openssl rand -hex 32) key=$(openssl rand -hex 32)
+  local save='openssl s_client -connect 10.0.1.11:2379 2>/dev/null | openssl x509 >$(mktemp -p shown)'
+  local peer="curl -s -o /dev/null -w '%{http_code} ' --cacert prod/ca.pem https://10.0.1.10:2380/version"
+  local v2='curl -s -o /dev/null -w "%{http_code} " --cacert prod/ca.pem https://10.0.1.10:2379/v2/auth/users'
+  local v3='curl -s -o /dev/null -w "%{http_code} " --cacert prod/ca.pem https://10.0.1.10:2379/v3/kv/range -d {\"key\":\"YQ==\"}'
+  local uses_secrets="$v2 -u root:\$(cat thief/root-password); $v3 -H \"Authorization: \$(cat thief/login)\""
+  # quoted START: the command in the runbook's text that starts so. A missing command fails.
+  quoted() { grep -oP "\`\K$1[^\`]*" "$src/docs/$runbook.md" || echo false; }
+  cluster
+  home "a theft" "200 200 " "cp -a prod thief; mkdir shown; $save
+    curl -fs --cacert prod/ca.pem https://10.0.1.10:2379/v3/auth/authenticate -d '{\"name\":\"root\",\"password\":\"'\$(cat thief/root-password)'\"}' |
+      grep -oP '\"token\":\"\K[^\"]*' >thief/login; $uses_secrets"
+  home "the thief is accepted as a peer" 200 "$peer --cert shown/* --key thief/10.0.1.11/member-key.pem"
+
+  home "a new folder" "" "$(quoted 'mv prod'); $(block Steps 1 $runbook); $give_ca"
+  ends "both CAs" "$updated" "$(block Steps 2 $runbook); $save"
+  ends "new keys" "$updated" "$(quoted 'rm -f'); $(block 'Renew the certificates' 1 runbooks/certificates); $save"
+  ends "only the new CA" "$updated" "openssl x509 -in prod/ca.pem >first; cat first >prod/ca.pem; $rollout; $give_ca; $save"
+  serves_new_certificates "the new certificates are served"
+  home "a member is accepted as a peer" 200 "$peer --cert prod/10.0.1.11/member.pem --key prod/10.0.1.11/member-key.pem"
+  home "the thief is not" "000 000 000 000 " "for x in shown/*; do $peer --cert \$x --key thief/10.0.1.11/member-key.pem || true; done"
+
+  ends "a new password" "$updated" "echo other >password; printf 'other\nother\n' >twice
+    $(block 'Change the root password' 1 guides/secure | sed '2s/$/ <password/; 3s/$/ <twice/'); cp password prod/root-password; $rollout"
+  home "the thief's password and login are rejected" "401 401 " "$uses_secrets"
+  for i in 1 2 3; do runs $i "a new join token" "echo $token >/etc/etcdpy.token; systemctl restart etcdpy"; voting $i "three voters"; done
+  for i in 1 2 3; do runs $i "a new backup key" "mkdir -p /mnt/etcdpy-backup/second; echo $key >/etc/etcdpy/backup.key"; done
+  ends "a new backup" "Restarted Restarted Restarted 0" "echo $token >prod/token; echo $key >prod/backup.key
+    etcdpy init prod --backup-url /mnt/etcdpy-backup/second; $rollout"
+  soon 1 "is intact" "result: intact" "etcdpy verify /mnt/etcdpy-backup/second --backup-key-file /etc/etcdpy/backup.key | grep -o 'result: intact'"
+  home "the runbook's check" "is healthy" ". prod/root.sh; etcdctl --command-timeout 60s --dial-timeout 60s endpoint health --cluster"
 }
 
 section_files() {
