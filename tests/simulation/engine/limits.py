@@ -10,7 +10,12 @@ from etcdpy.server.engine import disposal, jobs, reader, retention, rewriter, ru
 from tests.simulation.engine import tasks
 from tests.simulation.plan import EngineSizes
 
-_PACKAGES = ("etcdpy.mvcc.engine.", "etcdpy.store.engine.", "etcdpy.server.engine.")
+_PACKAGES = (
+    "etcdpy.mvcc.engine.",
+    "etcdpy.mvcc.store",  # its copy of INLINE_BYTES_MAX must agree with the engine's
+    "etcdpy.store.engine.",
+    "etcdpy.server.engine.",
+)
 
 _TIME = SimpleNamespace(monotonic=tasks.monotonic, sleep=lambda _: None)
 _VIRTUAL: dict[str, Any] = {
