@@ -128,15 +128,16 @@ def test_a_backup_is_turned_on_checked_and_used(machine: Machine) -> None:
     assert "is encrypted" in host.run("etcdpy restore mnt/etcdpy-backup --dry-run || true")
     assert "result: intact" in host.follow("back-up", "snapshot save")
 
-    dry_run = get_block("docs/guides/back-up.md", "yesterday 14:00").text
-    # This backup is younger than a day.
-    now = datetime.now(UTC).isoformat()
-    assert "Dry run: would restore" in host.run(dry_run.replace("yesterday 14:00", now))
-
+    before_deletion = datetime.now(UTC).isoformat()
     host.run("etcdctl del /app/a")
     load = get_block("docs/guides/undo.md", "set -a").text
     log = f'{load}etcdpy backup log "$ETCD_BACKUP_URL" /app/'
     wait_until(lambda: "--deleted 3" in host.run(log), LONG_DEADLINE_S, "the shipped deletion")
+
+    # This backup is younger than a day, and a moment is restorable once a later write is shipped.
+    dry_run = get_block("docs/guides/back-up.md", "yesterday 14:00").text
+    assert "Dry run: would restore" in host.run(dry_run.replace("yesterday 14:00", before_deletion))
+
     suggested = host.run(log).splitlines()[-1].replace(str(machine.directory), "$HOME")
     assert "1 added" in host.run(load + suggested)
 
