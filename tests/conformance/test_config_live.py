@@ -207,6 +207,7 @@ def test_invalid_values_get_etcds_error_messages(
 ) -> None:
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(member_process, "run", lambda config: 0)
+    monkeypatch.setattr("sys.argv", ["etcd"])  # errors name the command that was typed
     lines = invalid_command_lines()[::stride]
     with ThreadPoolExecutor(2) as pool:
         theirs = list(pool.map(lambda line: run(Kind.ETCD, tmp_path, line), lines))

@@ -77,8 +77,9 @@ def lines_of(member: Member) -> list[str]:
 
 
 def normalised_lines(member: Member) -> list[str]:
-    """Return those lines without the member's own IDs and URLs."""
+    """Return those lines without the member's own IDs, URLs and command name."""
     text = "\n".join(lines_of(member))
+    text = text.replace(f"See '{member.kind} --help'", "See '<command> --help'")
     text = text.replace(str(member.directory), "<dir>").replace(str(member.peer_port), "<port>")
     text = re.sub(r"found self [0-9a-f]+", "found self <id>", text)
     return re.sub(r"\[\d+\]\)", "[<index>])", text).splitlines()

@@ -19,7 +19,9 @@ from etcdpy.server.embedded.settings import make_config, parse_settings
 
 class Printing(logging.Handler):
     def emit(self, record):
-        print(record.name, record.levelname, record.getMessage())
+        message = record.getMessage()
+        if not message.startswith("etcdpy Version:"):  # it differs in each release
+            print(record.name, record.levelname, message)
 
 
 def show(config, backup=None):
@@ -45,6 +47,7 @@ def outcome_of(case):
 
 
 if __name__ == "__main__":  # the arguments are the settings to leave out
+    sys.argv[0] = "etcd"  # errors name the command that was typed
     main._start = show
     main.find_default_host = lambda: "127.0.0.9"
     main.logs.setup = main.log_outputs.setup = lambda *arguments, **options: None
