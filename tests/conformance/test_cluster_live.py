@@ -250,13 +250,15 @@ def test_a_timeout_names_the_lost_connection_as_in_etcd(tmp_path: Path) -> None:
 
 
 @pytest.mark.soak
-def test_a_timeout_names_the_leader_failure_as_in_etcd(sides: Sides) -> None:
-    """Requests that time out after the next election name the previous leader's failure."""
+def test_writes_that_etcd_loses_with_its_leader_succeed(sides: Sides) -> None:
+    """etcd lets them time out, and names the previous leader's failure. etcdpy resends them."""
     sides.each(lambda side: side["leader"].send_signal(signal.SIGSTOP))
-    for responses in sides.both(_write_until_another_leads):
-        causes = {a.split('"cause":"')[1].split('"')[0] for a in responses if a.startswith("500 ")}
-        assert LEADER_FAILED in causes
-        assert causes <= {LEADER_FAILED, TIMED_OUT}
+    ours, theirs = sides.both(_write_until_another_leads)
+    causes = {a.split('"cause":"')[1].split('"')[0] for a in theirs if a.startswith("500 ")}
+    assert LEADER_FAILED in causes
+    assert causes <= {LEADER_FAILED, TIMED_OUT}
+    assert ours
+    assert [response for response in ours if not response.startswith(("200 ", "201 "))] == []
 
 
 def _write_until_another_leads(side: Side) -> list[str]:
