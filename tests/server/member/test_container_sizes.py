@@ -23,7 +23,7 @@ from etcdpy.server.credentials import passwords
 from etcdpy.server.healing.change_checksums import WINDOWS_KEPT
 from etcdpy.server.monitoring.metrics import exposition
 from etcdpy.server.v2.auth import access, store
-from etcdpy.tree import history, past_event_paths, watch
+from etcdpy.tree import history, outages, past_event_paths, watch
 from tests.harness.containers import measure
 from tests.harness.deadlines import DEADLINE_S
 from tests.server.member.mixed_actions import Actions
@@ -71,6 +71,7 @@ LIMITS = {
     "ListCounts._counts": list_counts.COUNTS_MAX,
     # Compacted entries are removed once they are half of the list.
     "LogView._entries": 2 * (SNAPSHOT_COUNT + CATCH_UP_COUNT),
+    "Outages.gaps": outages._GAPS_MAX,
     "PastEventPaths.floors": past_event_paths.MARKS_COUNT_MAX,
     "PastEventPaths.marks": past_event_paths.MARKS_COUNT_MAX,
     "QueuedBatch.entries": BATCH_VERSIONS,
