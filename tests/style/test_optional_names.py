@@ -37,7 +37,7 @@ ALWAYS = {
     "signal": """
         SIGCHLD SIGHUP SIGINT SIGKILL SIGPIPE SIGQUIT SIGTERM SIGUSR1 SIG_DFL SIG_IGN SIG_SETMASK
         SIGALRM SIGCONT SIGTSTP SIGUSR2 SIGWINCH SIGBUS SIGFPE SIGILL SIGSEGV SIGSTOP SIGTTIN
-        SIGTTOU SIGURG valid_signals
+        SIGTTOU SIGURG SIG_BLOCK valid_signals
         SIG_UNBLOCK Signals getsignal pthread_sigmask raise_signal set_wakeup_fd signal strsignal
     """,
     "socket": """
