@@ -144,7 +144,15 @@ async def add(world: World, node: Node, helper: Node) -> None:
     async def attempt() -> list[dict]:
         await helper.call("cluster/member/add", peerURLs=[node.peer_url], isLearner=True)
         members = await world.list_members(helper)
-        return members if any(node.peer_url in one["peerURLs"] for one in members) else []
+        urls = {url for one in members for url in one["peerURLs"]}
+        if node.peer_url in urls:
+            return members
+        # Emptied founders list the machines of their flags again, even retired ones. As in etcd,
+        # no member can be added while such a voter is down.
+        for machine in world.retired:
+            if machine.peer_url in urls:
+                await remove(world, machine, helper)
+        return []
 
     async def promote() -> bool:
         await helper.call("cluster/member/promote", ID=new["ID"])
