@@ -186,12 +186,12 @@ _NAMED_STAGES = (
         _simulate(
             "whole-members",
             "tests.simulation.whole --first $QUALIFY_SEED --enumerate --time 660",
-            r"seeds, \d+ cases",
+            r"seeds, \d+ cases, \d+ runs of failovers",
         ),
         _simulate(
             "lasting",
             "tests.simulation.whole --first $QUALIFY_SEED --lasting --seeds 12",
-            r"seeds, \d+ cases",
+            r"seeds, \d+ cases, \d+ runs of failovers",
         ),
     ),
     # Alone, because it compares times. Repeating a long last case takes up to four minutes.
