@@ -126,7 +126,8 @@ def test_the_leader_compacts_and_rewrites_during_a_transfer(cluster: Cluster) ->
     snapshot_past(leader)
     assert sent_files <= files_of(leader)
     cluster.links.heal()
-    wait_until(lambda: keys_of(follower) == keys_of(leader), DEADLINE_S, "catching up")
+    # Between the snapshot and the later entries, the keys exceed the client's limit of 4 MB.
+    wait_until(lambda: hash_of(follower) == hash_of(leader), DEADLINE_S, "catching up")
+    assert keys_of(follower) == keys_of(leader)
     assert "failed to be sent" not in leader.log_text().partition("start to send")[2]
-    wait_until(lambda: hash_of(follower) == hash_of(leader), DEADLINE_S, "the compaction")
     wait_until(lambda: not sent_files & files_of(leader), DEADLINE_S, "the sent files' removal")
