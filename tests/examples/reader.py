@@ -13,6 +13,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
+import psutil
 import pytest
 
 from tests.harness.process import wait_until
@@ -119,6 +120,12 @@ class Reader(Machine):
             process.kill()
             process.wait()
         super().close()
+        # pytest deletes the directory next. A job that has not seen `done` by then would never end.
+        wait_until(lambda: not self._has_processes(), DEADLINE_S, "the jobs to end")
+
+    def _has_processes(self) -> bool:
+        directories = (process.info["cwd"] for process in psutil.process_iter(["cwd"]))
+        return str(self.directory) in directories
 
 
 @pytest.fixture
