@@ -2,7 +2,8 @@
 
 1. No write is applied twice, and an acknowledged one is applied.
 2. The writes of one connection are applied in their order.
-3. No write fails at a member that survives, unless that member installs a snapshot.
+3. No write fails at a member that survives, unless that member installs a snapshot, or split votes
+   use up the request's time.
 4. A write that only the failed leader had, and whose client gave up, is never applied.
 
 Rules 2 and 3 need the present release at both the client's member and the old leader. So does
@@ -42,6 +43,8 @@ DELAYS_S = (0.002, 0.005, 0.02)
 ECHOES_S = (0.0, 0.01, 0.1, 0.5)
 #: Enough for the others to drop the entries that a lagging member lacks.
 COMPACTING_WRITES = 15
+#: Each election begins within 2 s of the fault or of a split vote, and a request has 7 s.
+ELECTIONS_MAX = 3
 _VOTES = (MessageKind.PRE_VOTE, MessageKind.VOTE)
 
 
@@ -70,6 +73,7 @@ class _Cluster:
         self.is_voting = asyncio.Event()  # an election has begun since it was cleared
         self.laggard: Node | None = None  # it gets no entries until then
         self.restored: set[Node] = set()  # members that have installed a snapshot
+        self.election_terms: set[int] = set()
         self._duplicate_share = chance.choice((0, 0.1, 0.5))
         self._v2_indexes: defaultdict[str, set[int]] = defaultdict(set)  # by the write's name
         self._loop = asyncio.get_running_loop()
@@ -87,6 +91,8 @@ class _Cluster:
         if message.kind in _VOTES and not self.is_voting.is_set():
             self.laggard = None
             self._loop.call_soon_threadsafe(self.is_voting.set)
+        if message.kind is MessageKind.VOTE:
+            self.election_terms.add(message.term)
         is_lagging = self.laggard is not None and self.laggard.machine is receiver
         if is_lagging and message.kind is MessageKind.APPEND:
             return []
@@ -140,6 +146,7 @@ class _Failover:
         survivors = [*followers] if self._is_fatal else [*followers, leader]
         cluster.is_voting.clear()
         cluster.restored.clear()
+        cluster.election_terms.clear()
         async with self._stack:
             if cluster.has_snapshots:
                 survivors.remove(followers[-1])
@@ -208,7 +215,8 @@ class _Failover:
             return "was applied after its client gave up" if applied_count and is_forbidden else ""
         if write.error is None:
             return "" if applied_count else "was acknowledged, but not applied"
-        if can_resend and write.node not in self._cluster.restored:
+        is_in_time = len(self._cluster.election_terms) <= ELECTIONS_MAX
+        if can_resend and is_in_time and write.node not in self._cluster.restored:
             return f"has failed at a surviving member: {write.error}"
         self._world.counts["excused failures in failovers"] += 1
         return ""

@@ -15,6 +15,7 @@ from tests.simulation.whole.world import Mode, World
 
 #: In bytes per second. The clients of a seed can fill the first.
 NARROW_RATES = (2000, 20_000)
+_LACKS_ENTRIES = "past the log's end"
 
 
 @asynccontextmanager
@@ -187,8 +188,7 @@ async def clone(world: World, node: Node):
     await asyncio.sleep(world.random.uniform(0, 5))
     node.start()
     await asyncio.sleep(1.0)
-    log = "".join(first_run.output)
-    if "ready to serve" in log and "past the log's end" not in log:
+    if _has_taken_over("".join(first_run.output), "".join(node.process.output)):
         # A known limit, for which docs/runbooks/change-address.md has this remedy.
         world.note("a clone has taken the member's place", node)
         await copy.stop()
@@ -201,6 +201,14 @@ async def clone(world: World, node: Node):
         if copy.peer_url in member["peerURLs"] and await world.find_role(node):
             fail(f"the cluster has taken in a clone of {node}")
     copy.kill()
+
+
+def _has_taken_over(clone_log: str, original_log: str) -> bool:
+    if _LACKS_ENTRIES in clone_log:
+        return False
+    # A clone can acknowledge entries in the member's name seconds before it serves.
+    has_displaced = "elected leader" in clone_log and _LACKS_ENTRIES in original_log
+    return has_displaced or "ready to serve" in clone_log
 
 
 @asynccontextmanager

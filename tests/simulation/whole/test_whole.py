@@ -158,6 +158,19 @@ def test_the_same_seed_gives_the_same_trace():
     assert first["1"] != first["2"]
 
 
+@pytest.mark.parametrize(
+    ("run_name", "limit"),
+    [
+        ("failover-924926537", "excused failures in failovers"),  # the vote splits three times
+        ("924926419", "a clone has taken the member's place"),  # seconds before it serves
+    ],
+)
+def test_a_documented_limit_is_no_violation(run_name, limit):
+    run = simulate(run_name)
+    assert run.returncode == 0, run.stdout
+    assert limit in run.stdout
+
+
 #: Scenarios that show a fault of the product which is not fixed yet. Timing decides their result.
 #: `make qualify` fails for each one that `tools/qualify/parts.py` does not allow.
 OPEN_FAULTS = {
