@@ -32,10 +32,23 @@ async def _find_id(world: World, helper: Node, node: Node) -> str:
 
 
 def _list_all(world: World) -> None:
-    """Keep the flags up to date, as the guides say. Without `--join`, nobody does."""
+    """Keep the flags up to date, as the guides say. Without `--join`, only where that is a must."""
     world.founders = [*world.nodes]
     if world.mode is Mode.JOIN:
         world.configure()
+    elif world.mode is Mode.AUTO_REPAIR:
+        for node in world.nodes:
+            if _would_find_no_peer(world, node):
+                world.note("a member lists only retired peers", node)
+                node.flags["initial_cluster"] = initial_cluster(world.nodes)
+
+
+def _would_find_no_peer(world: World, node: Node) -> bool:
+    """Return whether the member would exit with an empty disk, as `membership.md` describes."""
+    if node.flags.get("initial_cluster_state") != "existing":
+        return False
+    peer_urls = [other.peer_url for other in world.nodes if other is not node]
+    return not any(url in node.flags["initial_cluster"] for url in peer_urls)
 
 
 def _add_machine(world: World) -> Node:

@@ -163,6 +163,7 @@ def test_the_same_seed_gives_the_same_trace():
     [
         ("failover-924926537", "excused failures in failovers"),  # the vote splits three times
         ("924926419", "a clone has taken the member's place"),  # seconds before it serves
+        ("637523485", "a member lists only retired peers"),  # and then loses its disk
     ],
 )
 def test_a_documented_limit_is_no_violation(run_name, limit):
