@@ -87,7 +87,7 @@ class Host:
         page = self._root / "upgrade.md"
         page.write_bytes(read_released(WITHOUT_RESTART, "docs/guides/upgrade.md"))
         text = get_block(str(page), fragment).text
-        return self.run(text.replace("etcdpy-0.7.0-1", "etcdpy-0.9.0-1"))
+        return self.run(text.replace("etcdpy-0.7.0-1", "etcdpy-1.0.0-1"))
 
     def wait_for_status(self, text: str, count: int = 1) -> None:
         wait_until(
@@ -149,7 +149,7 @@ def upgrade_and_roll_back(machine: Machine, commit: str, version: str) -> list[H
     first.run("etcdctl put kept value")
     first.follow_released("snapshot save")
     for host in hosts:
-        host.install("etcdpy-0.9.0-1", ROOT)
+        host.install("etcdpy-1.0.0-1", ROOT)
         if commit != PREVIOUS:
             host.follow("upgrade", "echo ETCD_MAX")
         host.follow_released("ln -s")
