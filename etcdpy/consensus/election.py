@@ -312,8 +312,10 @@ def transfer_leadership(state: State, to: int) -> None:
         return
     if to == state.id or to not in state.voters:
         return
-    state.transfer_to = to
-    state.transfer_elapsed = 0
+    # Proposals wait during a transfer, so a repeated request must not restart its timer.
+    if to != state.transfer_to:
+        state.transfer_to = to
+        state.transfer_elapsed = 0
     progress = state.progress[to]
     if progress.match == state.log.last_index:
         state.post(MessageKind.TIMEOUT_NOW, to)

@@ -103,7 +103,7 @@ async def step_aside(
             return
         if loop.time() > repeat_s and status.leader_id == leaving_id:
             # A voter ignores the request while it applies a previous change. Repeat it only once,
-            # because each request holds back proposals for another election timeout.
+            # because a request after the transfer has timed out holds back proposals again.
             repeat_s = deadline_s
             driver.transfer_leadership(to)
         await sleep(_POLL_S)
