@@ -109,19 +109,20 @@ class SnapshotSender:
         meta = request.message.snapshot
         assert meta is not None
         to = peer.member_id
+        url = peer.current_url
         outgoing = OutgoingSnapshot(pack(self._origin, request.message), self._limits)
         try:
             head = await outgoing.read()  # this opens the file
             log.info("start to send database snapshot [index: %d, to %x]", meta.index, to)
             async with asyncio.timeout(outgoing.timeout_s) as deadline:
-                await self._dialer.post_snapshot(
-                    to, peer.current_url, outgoing.body(head, deadline)
-                )
+                await self._dialer.post_snapshot(to, url, outgoing.body(head, deadline))
         except TimeoutError:
             raise PeerConnectionError(
                 Cause.TIMEOUT, f"no progress for {outgoing.timeout_s:g} s"
             ) from None
         except PeerConnectionError as error:
+            if error.cause is Cause.MEMBER_ID:
+                peer.report_mismatch(url)
             # A failure to read the file is the real cause, if there was one.
             raise outgoing.error or error from None
         finally:

@@ -81,7 +81,8 @@ class Finder:
         transport = self._transport
         member_id = 0
         for peer in transport.peers:
-            if peer.connected_url == url:
+            # A stream outlives a change of the host name's address, so another's URL is asked.
+            if peer.connected_url == url and url in peer.urls:
                 member_id = peer.member_id
                 break
         if not member_id:

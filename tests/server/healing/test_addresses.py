@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from tests.cli.etcdctl.in_process import run
 from tests.harness.certificates import Authority
 from tests.harness.cluster import Cluster, ClusterMember
 from tests.harness.deadlines import DEADLINE_S
@@ -234,3 +235,26 @@ def test_members_find_each_other_through_one_dns_name_with_tls(tmp_path):
                 cluster.members[0].wait_for_log("cannot reach itself there")
         wait_until_registered(cluster)
         assert [keys_of(pod) for pod in cluster.members] == 3 * [KEYS]
+
+
+def test_a_url_that_was_only_briefly_another_members_is_not_kept(tmp_path):
+    """Two containers swap their addresses, and for a while each name leads to the other."""
+    with Cluster(Kind.ETCDPY, tmp_path, 3, links=True) as cluster:
+        a, b, c = cluster.start().members
+        for member, other in ((a, b), (b, a)):
+            member.kill()
+            cluster.links.listen(member.name, other.peer_port)
+        for member in (a, b):
+            member.launch()
+        for member, other in ((a, b), (b, a)):
+            c.wait_for_log(f"reached peer {member.id} at {other.advertised_peer_url},")
+
+        for member in (a, b):  # the names are right again, and the connections stay
+            cluster.links.listen(member.name, member.peer_port)
+
+        def reports_all_members():
+            words = ["cluster", "status", "--check", "--accept=disk"]
+            status, _, _ = run(words, {"ETCDCTL_ENDPOINTS": c.client_url}, b"", "/")
+            return status == 0
+
+        wait_until(reports_all_members, DEADLINE_S, "a healthy cluster")

@@ -13,7 +13,7 @@ from etcdpy.base.loops import running_loop
 from etcdpy.base.tasks import report, spawn
 from etcdpy.cluster.peers.client import PeerClient, read_body
 from etcdpy.cluster.peers.peer import Peer
-from etcdpy.cluster.peers.protocol import handshake_headers
+from etcdpy.cluster.peers.protocol import STATUSES, Cause, handshake_headers
 from etcdpy.cluster.peers.transport import PeerTransport
 from etcdpy.http.tls.contexts import ClientTls
 from etcdpy.server.monitoring.report.peer_route import SAMPLE_PATH
@@ -142,12 +142,15 @@ class Collector:
 
     async def _fetch(self, peer: Peer, options: str) -> Outcome:
         """Raises: aiohttp.ClientError, OSError; ValueError if the response is invalid."""
-        url = f"{peer.current_url}{SAMPLE_PATH}?{options}"
+        url = peer.current_url
+        target = f"{url}{SAMPLE_PATH}?{options}"
         headers = handshake_headers(self._transport.identity, peer.member_id)
-        async with await self._client.request("GET", url, headers=headers) as response:
+        async with await self._client.request("GET", target, headers=headers) as response:
             body = await read_body(response, SAMPLE_BYTES_MAX)
         if response.status == 200:
             return decode_sample(body)
         if response.status == 404:
             return OLDER_RELEASE
+        if response.status == STATUSES[Cause.MEMBER_ID]:
+            peer.report_mismatch(url)
         return f"rejected the request with status {response.status}"

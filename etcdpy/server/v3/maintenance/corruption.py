@@ -84,7 +84,10 @@ async def _fetch_checksum(
     url = peer.current_url
     # The response names no member, and another process may take over the address at any time. So
     # the peer is identified both before and after the request.
-    if await dialer.identify(url, timeout_s) != peer.member_id:
+    occupant_id = await dialer.identify(url, timeout_s)
+    if occupant_id != peer.member_id:
+        if occupant_id:
+            peer.report_mismatch(url)
         return None
     target = f"{url}{HASH_PATH}?revision={revision}"
     body = await dialer.client.find(target, timeout_s, _RESPONSE_BYTES_MAX)

@@ -7,6 +7,8 @@ import pytest
 
 from etcdpy.server.v3.maintenance.corruption import Checksum, _fetch_checksum
 
+URL = "http://peer:2380"
+
 
 @pytest.mark.parametrize(
     ("occupants", "expected"),
@@ -20,7 +22,14 @@ def test_a_hash_from_a_peer_whose_store_no_stream_has_checked_is_ignored():
     assert fetch([3, 3], active_since_s=None) is None
 
 
-def fetch(occupants, active_since_s):
+@pytest.mark.parametrize(("occupant", "expected"), [(2, [URL]), (0, [])])
+def test_a_peer_is_searched_for_if_another_member_is_at_its_url(occupant, expected):
+    mismatches = []
+    fetch([occupant], active_since_s=1.0, report_mismatch=mismatches.append)
+    assert mismatches == expected
+
+
+def fetch(occupants, active_since_s, report_mismatch=lambda _: None):
     remaining = iter(occupants)
 
     async def identify(*_):
@@ -30,5 +39,7 @@ def fetch(occupants, active_since_s):
         return b'{"compact_revision":0,"hash":9}'
 
     dialer = SimpleNamespace(identify=identify, client=SimpleNamespace(find=find))
-    peer = SimpleNamespace(member_id=3, current_url="", active_since_s=active_since_s)
+    peer = SimpleNamespace(
+        member_id=3, current_url=URL, active_since_s=active_since_s, report_mismatch=report_mismatch
+    )
     return asyncio.run(_fetch_checksum(SimpleNamespace(dialer=dialer), peer, 5, 1))
