@@ -11,6 +11,7 @@ import pytest
 from etcdpy import Client, Server
 from etcdpy.server.backup.directory import DirectoryTarget
 from etcdpy.server.backup.shipping import checkpoints, session, shipper
+from etcdpy.tree.timeline import find_lineage, set_lineage
 from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Launcher, wait_until
 from tests.server.backup.shipping.helpers import Backup, metric, put, served, start, wait_shipped
@@ -190,6 +191,24 @@ def test_a_hung_target_blocks_neither_clients_nor_the_shutdown(
         put(server, "a", 20)
         assert metric(server, "lag_entries") > 20
     assert "entries that are not backed up: a checkpoint is still being uploaded" in caplog.text
+
+
+def test_an_entry_that_arrives_during_the_last_upload_causes_no_warning(
+    backup: Backup, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    monkeypatch.setattr(shipper, "FLUSH_S", DEADLINE_S)
+    wait = session.Session.wait
+
+    async def wait_and_write(ending: session.Session) -> None:
+        await wait(ending)
+        replica = ending._context.replica
+        await ending._context.propose(set_lineage(find_lineage(replica.tree), 0))
+
+    with Server(backup_url=backup.path) as server:
+        put(server, "a", 1)
+        wait_shipped(server)
+        monkeypatch.setattr(session.Session, "wait", wait_and_write)
+    assert "not backed up" not in caplog.text
 
 
 @pytest.mark.soak
