@@ -254,3 +254,24 @@ def test_a_snapshot_supersedes_a_change_that_waits_behind_an_unfinished_entry() 
     entries = [Entry(4, 6, 0, b"x")]
     member.step(Message(MessageKind.APPEND, 1, 2, 4, 5, 3, entries=entries, commit=6))
     assert (member.state.log.applied, member.state.conf) == (6, meta.conf)
+
+
+def test_a_leader_that_becomes_the_sole_voter_during_a_write_commits_it_only_afterwards() -> None:
+    """The removal is applied while the disk is busy, and makes the leader count again."""
+    cluster = Cluster.of(2)
+    cluster.elect(1)
+    leader = cluster[1]
+    leader.run(Batch(changes=[ConfChange(ConfChangeKind.REMOVE, 2)]))
+    responses = cluster[2].step(*leader.take_sent())
+    leader.do_all(leader.pump.begin(Batch(messages=responses)))
+    leader.do_all(leader.pump.begin(Batch()))  # this stores the commit index of the removal
+    leader.do_all(leader.pump.persisted(must_apply=False))
+    log = leader.state.log
+    removal_index = log.last_index
+
+    leader.do_all(leader.pump.begin(Batch(proposals=[b"a"])))
+    assert leader.state.voters == (1,)
+    assert log.commit == removal_index
+
+    leader.do_all(leader.pump.persisted())
+    assert log.commit == removal_index + 1

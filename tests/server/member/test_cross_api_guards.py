@@ -139,12 +139,28 @@ def test_a_header_overrides_the_certificate_of_v3s_root(
 @pytest.mark.interpreted
 def test_a_member_that_lags_rejects_the_certificate_of_a_former_v3_root(with_v3_auth, monkeypatch):
     member = with_v3_auth
+    member.as_root("Auth/UserGrantRole", rpc.AuthUserGrantRoleRequest(user="deputy", role="root"))
     assert member.http("deputy", "GET", "/v2/auth/users") == 200
     revoke = rpc.AuthUserRevokeRoleRequest(name="deputy", role="root")
     change_while_catching_up(
         member, monkeypatch, lambda: member.as_root("Auth/UserRevokeRole", revoke)
     )
     assert member.http("deputy", "GET", "/v2/auth/users") == 401
+
+
+@pytest.mark.interpreted
+def test_a_former_v3_root_cannot_change_the_membership_at_a_member_that_lags(
+    with_v3_auth, monkeypatch
+):
+    member = with_v3_auth
+    member.as_root("Auth/UserGrantRole", rpc.AuthUserGrantRoleRequest(user="deputy", role="root"))
+    removal = ("DELETE", "/v2/members/1")
+    assert member.http("deputy", *removal) == 404  # allowed, but there is no such member
+    revoke = rpc.AuthUserRevokeRoleRequest(name="deputy", role="root")
+    change_while_catching_up(
+        member, monkeypatch, lambda: member.as_root("Auth/UserRevokeRole", revoke)
+    )
+    assert member.http("deputy", *removal) == 401
 
 
 # Only v2 has authentication

@@ -61,6 +61,8 @@ SINGLE_TESTS_AFTER = 3
 #: Tests for situations that no plan reaches reliably, such as a snapshot that interrupts other
 #: work.
 SINGLE_TESTS = (
+    "consensus/test_pump.py"
+    "::test_a_leader_that_becomes_the_sole_voter_during_a_write_commits_it_only_afterwards",
     "store/wal/test_durable_end.py",
     "mvcc/test_machine.py::test_a_received_store_replaces_an_unfinished_command",
     "tree/test_snapshot_content.py::test_replacing_the_state_invalidates_a_capture",

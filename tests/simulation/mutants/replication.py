@@ -41,6 +41,21 @@ def own_match_before_fsync(patches: Patches) -> None:
     patches.replace(replication, "append_own", append_own)
 
 
+@mutant("commit counts the leader's last index instead of its durable one")
+def own_last_index_counted(patches: Patches) -> None:
+    def maybe_commit(state: State) -> None:
+        matches = [
+            state.log.last_index if voter == state.id else state.progress[voter].match
+            for voter in state.voters
+        ]
+        index = committed_index(matches)
+        if index > state.log.commit and state.log.find_term(index) == state.term:
+            state.log.commit_to(index)
+            state.is_append_due |= state.progress.keys() != {state.id}
+
+    patches.replace(replication, "maybe_commit", maybe_commit)
+
+
 @mutant("entry of an old term committed by counting")
 def old_term_committed(patches: Patches) -> None:
     def maybe_commit(state: State) -> bool:

@@ -43,8 +43,9 @@ DELAYS_S = (0.002, 0.005, 0.02)
 ECHOES_S = (0.0, 0.01, 0.1, 0.5)
 #: Enough for the others to drop the entries that a lagging member lacks.
 COMPACTING_WRITES = 15
-#: Each election begins within 2 s of the fault or of a split vote, and a request has 7 s.
-ELECTIONS_MAX = 3
+#: A request has 7 s. The first vote begins within 2 s of the fault, and the commit gets 1 s.
+#: Only split votes make the last vote begin later than this after the first.
+VOTING_S_MAX = 4.0
 _VOTES = (MessageKind.PRE_VOTE, MessageKind.VOTE)
 
 
@@ -73,7 +74,7 @@ class _Cluster:
         self.is_voting = asyncio.Event()  # an election has begun since it was cleared
         self.laggard: Node | None = None  # it gets no entries until then
         self.restored: set[Node] = set()  # members that have installed a snapshot
-        self.election_terms: set[int] = set()
+        self.vote_starts_s: dict[int, float] = {}  # when the vote of each term began
         self._duplicate_share = chance.choice((0, 0.1, 0.5))
         self._v2_indexes: defaultdict[str, set[int]] = defaultdict(set)  # by the write's name
         self._loop = asyncio.get_running_loop()
@@ -87,12 +88,18 @@ class _Cluster:
         if self._duplicate_share:
             world.note("failovers with duplicated messages", self._duplicate_share)
 
+    @property
+    def voting_s(self) -> float:
+        """The time from the start of this failover's first vote to that of its last."""
+        starts_s = self.vote_starts_s.values()
+        return max(starts_s, default=0.0) - min(starts_s, default=0.0)
+
     def _plan_deliveries(self, receiver: Machine, message: Message) -> list[float]:
         if message.kind in _VOTES and not self.is_voting.is_set():
             self.laggard = None
             self._loop.call_soon_threadsafe(self.is_voting.set)
         if message.kind is MessageKind.VOTE:
-            self.election_terms.add(message.term)
+            self.vote_starts_s.setdefault(message.term, self._loop.time())
         is_lagging = self.laggard is not None and self.laggard.machine is receiver
         if is_lagging and message.kind is MessageKind.APPEND:
             return []
@@ -146,7 +153,7 @@ class _Failover:
         survivors = [*followers] if self._is_fatal else [*followers, leader]
         cluster.is_voting.clear()
         cluster.restored.clear()
-        cluster.election_terms.clear()
+        cluster.vote_starts_s.clear()
         async with self._stack:
             if cluster.has_snapshots:
                 survivors.remove(followers[-1])
@@ -215,7 +222,7 @@ class _Failover:
             return "was applied after its client gave up" if applied_count and is_forbidden else ""
         if write.error is None:
             return "" if applied_count else "was acknowledged, but not applied"
-        is_in_time = len(self._cluster.election_terms) <= ELECTIONS_MAX
+        is_in_time = self._cluster.voting_s <= VOTING_S_MAX
         if can_resend and is_in_time and write.node not in self._cluster.restored:
             return f"has failed at a surviving member: {write.error}"
         self._world.counts["excused failures in failovers"] += 1
