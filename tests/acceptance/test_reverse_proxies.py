@@ -8,9 +8,11 @@ import os
 import re
 import shutil
 import socket
+import ssl
 import subprocess
 from base64 import b64encode
 from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from queue import SimpleQueue
@@ -19,14 +21,24 @@ import grpc
 import pytest
 
 from etcdpy.pb import rpc_pb2 as rpc
+from tests.harness import raw_http
 from tests.harness.certificates import client_context
 from tests.harness.client import Connection
 from tests.harness.deadlines import DEADLINE_S
-from tests.harness.http2 import FORM, Http2Client
+from tests.harness.http2 import FORM, GRPC, Http2Client
 from tests.harness.nginx import NGINX
 from tests.harness.ports import free_port
 from tests.harness.process import Kind, tied_to_parent, wait_until
-from tests.harness.secure import Files, SecureMember
+from tests.harness.secure import Files, SecureCluster, SecureMember
+from tests.integration.failover.client import Client
+from tests.integration.failover.members import (
+    HELD,
+    PENDING,
+    RESENT,
+    freeze,
+    move_leader,
+    read_metric,
+)
 from tests.style.files import ROOT
 
 pytestmark = pytest.mark.acceptance
@@ -86,18 +98,16 @@ def member(
         yield one.start()
 
 
-@pytest.fixture(scope="module", params=PROGRAMS)
-def proxy(
-    request: pytest.FixtureRequest,
-    member: SecureMember,
-    files: Files,
-    tmp_path_factory: pytest.TempPathFactory,
-) -> Iterator[Proxied]:
-    name = request.param
+def find_program(name: str) -> str:
     program = shutil.which(name) or shutil.which(name, path="/usr/sbin")
     if program is None:
         pytest.skip(f"needs {name}: apt-get install {name}")
-    directory = tmp_path_factory.mktemp(name)
+    return program
+
+
+@contextmanager
+def run_proxy(name: str, member: SecureMember, files: Files, directory: Path) -> Iterator[Proxied]:
+    program = find_program(name)
     proxied = Proxied(name, free_port(), files)
     command = [program, *PROGRAMS[name][1], str(write_configuration(proxied, member, directory))]
     environment = {"PATH": os.environ["PATH"], "HOME": str(directory)}
@@ -119,6 +129,18 @@ def proxy(
             yield proxied
         finally:
             process.kill()
+
+
+@pytest.fixture(scope="module", params=PROGRAMS)
+def proxy(
+    request: pytest.FixtureRequest,
+    member: SecureMember,
+    files: Files,
+    tmp_path_factory: pytest.TempPathFactory,
+) -> Iterator[Proxied]:
+    directory = tmp_path_factory.mktemp(request.param)
+    with run_proxy(request.param, member, files, directory) as proxied:
+        yield proxied
 
 
 def encode(text: str) -> str:
@@ -205,3 +227,104 @@ def test_clients_that_speak_http_1(proxy: Proxied) -> None:
         assert connection.request("GET", "/health").json()["health"] == "true"
         assert connection.request("PUT", f"/v2/keys/{proxy.name}-1", {"value": "1"}).status == 201
         assert connection.request("POST", "/v3/maintenance/status").json()["leader"]
+
+
+# Clients that give up during a failover
+
+#: With these timeouts, no write expires, and only the leader's death starts an election.
+FAILOVER_OPTIONS = (
+    "--heartbeat-interval=200",
+    "--election-timeout=20000",
+    "--raft-read-timeout=60s",
+)
+
+
+@contextmanager
+def forwarding(follower: SecureMember) -> Iterator[None]:
+    """Wait at the end of the block until the follower has sent one more write to its leader."""
+    pending_count = read_metric(follower, PENDING)
+    yield
+
+    def is_forwarded() -> bool:
+        return read_metric(follower, PENDING) > pending_count and read_metric(follower, HELD) == 0
+
+    wait_until(is_forwarded, DEADLINE_S, "the write is forwarded")
+
+
+def make_write(api: str, key: str) -> tuple[str, str, bytes]:
+    """Return the method, the path and the body of a request that creates `key`."""
+    if api == "v2":
+        return "PUT", f"/v2/keys/{key}", b"value=1"
+    if api == "json":
+        return "POST", "/v3/kv/put", json.dumps({"key": encode(key)}).encode()
+    message = rpc.PutRequest(key=key.encode()).SerializeToString()
+    return "POST", "/etcdserverpb.KV/Put", len(message).to_bytes(5, "big") + message
+
+
+def give_up_over_http_1(proxy: Proxied, follower: SecureMember, api: str, ending: str) -> None:
+    method, path, body = make_write(api, f"http1-{api}-{ending}")
+    request = raw_http.request(
+        method.encode(), path.encode(), raw_http.FORM_HEAD, body, is_last=False
+    )
+    context = client_context(proxy.files.authority)
+    with context.wrap_socket(raw_http.connect(proxy.port), server_hostname="127.0.0.1") as sock:
+        with forwarding(follower):
+            sock.sendall(request)
+        sock.setblocking(False)
+        # With unread session tickets, the close would be a reset, which every proxy notices.
+        with suppress(ssl.SSLWantReadError):
+            sock.recv(1)
+        if ending == "close_notify":
+            with suppress(ssl.SSLError):
+                sock.unwrap()
+
+
+def give_up_over_http_2(proxy: Proxied, follower: SecureMember, api: str, ending: str) -> None:
+    method, path, body = make_write(api, f"http2-{api}-{ending}")
+    with proxy.connect() as client:
+        with forwarding(follower):
+            reply = client.open(method, path, GRPC if api == "grpc" else FORM, is_last=False)
+            client.send(reply, body)
+        client.sync()
+        if ending == "cancel":
+            client.cancel(reply)
+            client.sync()
+
+
+@pytest.mark.parametrize("name", PROGRAMS)
+def test_a_write_whose_client_gave_up_is_not_sent_to_the_next_leader(
+    name: str, files: Files, tmp_path: Path
+) -> None:
+    find_program(name)
+    options = (*FAILOVER_OPTIONS, *files.server.flags(), *files.flags("peer-"))
+    cluster = SecureCluster(Kind.ETCDPY, tmp_path, 3, *options, tls=files.context(), steady=True)
+    with cluster, ExitStack() as stack:
+        leader, follower, _ = cluster.start().members
+        clients = {
+            member: stack.enter_context(Client(member, files=files)) for member in cluster.members
+        }
+        move_leader(clients, leader)
+        proxy = stack.enter_context(run_proxy(name, follower, files, tmp_path))
+        staying = stack.enter_context(proxy.connect())
+        assert staying.request("PUT", "/v2/keys/ready", b"value=1", FORM).status == 201
+
+        freeze(leader)
+        for api in ("v2", "json"):
+            for ending in ("close", "close_notify"):
+                give_up_over_http_1(proxy, follower, api, ending)
+        for api in ("v2", "json", "grpc"):
+            for ending in ("close", "cancel"):
+                give_up_over_http_2(proxy, follower, api, ending)
+        # This write's client waits. It is the last that the follower can send again.
+        with forwarding(follower):
+            last = staying.open("PUT", "/v2/keys/last?value=1")
+        leader.kill()
+
+        assert staying.finish(last).status == 201
+        nodes = staying.request("GET", "/v2/keys/?quorum=true").json()["node"]["nodes"]
+        everything = clients[follower].call(
+            "KV/Range", rpc.RangeRequest(key=b"\0", range_end=b"\0")
+        )
+        keys = {node["key"] for node in nodes} | {kv.key.decode() for kv in everything.kvs}
+        assert keys == {"/ready", "/last"}
+        assert read_metric(follower, RESENT) == 1
