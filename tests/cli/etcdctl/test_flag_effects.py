@@ -88,7 +88,7 @@ def test_verification_is_skipped_without_any_other_tls_flag(files: Files) -> Non
 
 
 def test_endpoints_come_from_srv_records(ctl: Etcdctl, monkeypatch: pytest.MonkeyPatch) -> None:
-    def resolve(name: str, kind: str) -> list[SimpleNamespace]:
+    def resolve(name: str, kind: str, **_options: object) -> list[SimpleNamespace]:
         if (name, kind) != ("_etcd-client-blue._tcp.ex.test", "SRV"):
             raise dns.resolver.NXDOMAIN
         return [

@@ -1,4 +1,7 @@
-"""A failed SRV lookup neither selects the default endpoint nor hides a flag of `lock`'s command."""
+"""The SRV lookup of `--discovery-srv`, against a DNS server on loopback.
+
+A failed lookup neither selects the default endpoint nor hides a flag of `lock`'s command.
+"""
 
 import subprocess
 import sys
@@ -23,6 +26,8 @@ def member(tmp_path_factory):
 def names(member, tmp_path_factory):
     with NameServer(tmp_path_factory.mktemp("dns")) as names:
         names.add("_etcd-client._tcp.ex.test", "SRV", f"0 0 {member.client_port} localhost.")
+        with names.resolv_conf.open("a") as file:
+            file.write("domain .\n")  # otherwise the domain of the machine's name is searched
         yield names
 
 
@@ -52,6 +57,18 @@ def test_only_given_endpoints_are_a_fallback(api, line, reason, names, member):
     assert reason in result.stderr
     result = etcdctl(names, line, ETCDCTL_API=api, ETCDCTL_ENDPOINTS=member.client_url)
     assert result.returncode == 0, result.stderr
+
+
+@pytest.mark.parametrize(
+    ("api", "line"), [("3", "-d ex get k"), ("2", "-D ex --insecure-discovery ls")]
+)
+def test_a_short_domain_is_completed_from_the_search_list(api, line, member, tmp_path):
+    with NameServer(tmp_path) as names:
+        names.add("_etcd-client._tcp.ex.corp.test", "SRV", f"0 0 {member.client_port} localhost.")
+        with names.resolv_conf.open("a") as file:
+            file.write("search other.test corp.test\n")
+        result = etcdctl(names, line, ETCDCTL_API=api)
+    assert (result.returncode, result.stderr) == (0, "")
 
 
 @pytest.mark.parametrize(

@@ -43,7 +43,7 @@ def test_the_output_format_and_the_version_are_shown(ctl: Ctl) -> None:
 def test_srv_records_without_tls_need_insecure_discovery(
     ctl: Ctl, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def resolve(name: str, kind: str) -> list[SimpleNamespace]:
+    def resolve(name: str, kind: str, **_options: object) -> list[SimpleNamespace]:
         if (name, kind) != ("_etcd-client._tcp.ex.test", "SRV"):
             raise dns.resolver.NXDOMAIN
         return [
