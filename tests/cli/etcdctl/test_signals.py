@@ -1,9 +1,11 @@
 """Long commands end on a signal with the output and exit code of etcd's etcdctl."""
 
 import os
+import re
 import signal
 import socket
 import sys
+from contextlib import suppress
 from signal import SIGINT, SIGTERM
 
 import psutil
@@ -184,6 +186,23 @@ def test_the_lock_covers_the_child_of_a_killed_shell(send, number, ctl, start, t
     assert ctl("count", "door/") == "0\n"
 
 
+#: The time between the SIGTERM and the SIGKILL of `docker stop`.
+_DOCKER_STOP_S = 10
+
+
+def test_docker_stop_leaves_time_to_end_a_script_and_release_the_lock(ctl, start):
+    """The announced wait is checked, because a measured one would depend on the machine's load."""
+    script = "sh -c 'echo $$; exec sleep 600'; :"
+    with start(OURS, "lock", "--ttl=600", "door", "--", "sh", "-c", script) as holder:
+        holder.wait_for("\n")
+        holder.send(SIGTERM)
+        code, errors = holder.end()
+        assert not is_running(holder.out.strip())
+    (wait_s,) = re.findall(r"sending them SIGTERM in (\d+) s", errors)
+    assert int(wait_s) <= _DOCKER_STOP_S / 2
+    assert (code, ctl("count", "door/")) == (255, "0\n")
+
+
 def test_a_service_that_the_command_started_with_nohup_outlives_an_interrupt(start):
     script = "nohup sh -c 'echo $$; exec sleep 600' & exec sleep 600"
     with start(WITH_DEFAULT_SIGNALS, "lock", "door", "--", "sh", "-c", script) as holder:
@@ -220,6 +239,35 @@ def test_a_hangup_is_passed_on_only_if_no_shell_sends_it_to_the_command(shell, r
         os.kill(etcdctl, signal.SIGUSR1)
         holder.wait_for("USR1")
         assert holder.out.split()[1:] == received
+
+
+@pytest.mark.parametrize("event", ["Ctrl-C", "hangup"])
+def test_the_terminal_stops_a_job_under_timeout(event, ctl, start):
+    """`timeout` moves to a process group of its own, which the terminal does not signal."""
+    outside, inside = os.openpty()
+    shell = _SHELL if event == "hangup" else ()
+    program = (sys.executable, "-c", _ON_TERMINAL, os.ttyname(inside), *shell)
+    job = ("timeout", "10m", "sh", "-c", "echo $$; exec sleep 600")
+    words = ("lock", "--ttl=600", "door", "--", *job)
+    with (
+        open(outside, "wb", buffering=0) as keyboard,
+        open(inside, "rb", buffering=0),
+        start((*program, *WITH_DEFAULT_SIGNALS), *words) as holder,
+    ):
+        holder.wait_for("\n")
+        sleeper = psutil.Process(int(holder.out))
+        try:
+            if event == "hangup":
+                keyboard.close()
+                os.killpg(holder.process.pid, signal.SIGHUP)  # as a real shell does
+            else:
+                keyboard.write(b"\x03")
+            holder.end()
+            assert not is_running(sleeper.pid)
+        finally:
+            with suppress(psutil.NoSuchProcess):
+                sleeper.kill()
+    assert ctl("count", "door/") == "0\n"
 
 
 #: Runs a program as a background job of a terminal with `stty tostop`.
