@@ -32,6 +32,8 @@ WITHOUT_ROOT_PASSWORD = "1781f1a9"
 WITHOUT_WEBSOCKETS = "7bc1e174"
 #: Version 0.7.0, which has no `install --restart` and no `package_build`; it writes format 9.
 WITHOUT_RESTART = "6e17725b"
+#: Version 0.8.0, which resends no write and installs no links to the commands; it writes format 9.
+WITHOUT_RESENDING = "fcb3fe82"
 
 
 def unpack_release(commit: str) -> Path:

@@ -5,7 +5,7 @@ import sys
 import pytest
 
 from tests.cli.init.machine import append
-from tests.harness.releases import PREVIOUS, unpack_release
+from tests.harness.releases import WITHOUT_RESENDING, unpack_release
 
 COMMANDS = ("etcd", "etcdctl", "etcdpy", "etcdutl")
 PROGRAMS = (*COMMANDS, "python3", "pip")
@@ -32,7 +32,7 @@ def only_commands_of(build):
 
 
 def run_previous(machine, *words):
-    sources = f"PYTHONPATH={unpack_release(PREVIOUS)}"
+    sources = f"PYTHONPATH={unpack_release(WITHOUT_RESENDING)}"
     code, output = machine.run("env", sources, sys.executable, "-m", "etcdpy", *words)
     assert code == 0, output
 
@@ -48,7 +48,7 @@ def test_the_commands_follow_the_build_until_they_are_uninstalled(machine):
 
 
 @pytest.mark.parametrize("edit", ["", "export MINE=1"], ids=["as written", "edited"])
-def test_a_folder_and_a_machine_of_the_previous_release_get_the_new_path(machine, edit):
+def test_a_folder_and_a_machine_of_release_0_8_get_the_new_path(machine, edit):
     run_previous(machine, "init", "old", "db1")
     run_previous(machine, "install", "old/db1")
     profile = machine.root / "etc/profile.d/etcdpy.sh"

@@ -1,4 +1,4 @@
-"""Beside a member of the previous release, a write may fail, but is never applied twice.
+"""Beside a member of release 0.8, a write may fail, but is never applied twice.
 
 A leader of release 0.8 passes the forwards in its queue on to its successor, so resending one of
 them would apply it twice.
@@ -14,7 +14,7 @@ import pytest
 from tests.harness.cluster import Cluster
 from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, Member, wait_until
-from tests.harness.releases import PREVIOUS, unpack_release
+from tests.harness.releases import WITHOUT_RESENDING, unpack_release
 from tests.integration.failover import load
 from tests.integration.failover.client import Client
 from tests.integration.failover.members import RESENT, move_leader, read_metric, wait_for_leader
@@ -61,7 +61,7 @@ def check_fault(directory: Path, previous_role: str, fault: Fault) -> None:
     with ExitStack() as stack:
         cluster = Cluster(Kind.ETCDPY, directory, 3, links=fault is kill, steady=False)
         stack.enter_context(cluster)
-        cluster.members[ROLES.index(previous_role)].sources = unpack_release(PREVIOUS)
+        cluster.members[ROLES.index(previous_role)].sources = unpack_release(WITHOUT_RESENDING)
         leader, _, server = cluster.start().members
         operators = {member: stack.enter_context(Client(member)) for member in cluster.members}
         move_leader(operators, leader)
