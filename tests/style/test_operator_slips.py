@@ -117,7 +117,7 @@ def test_a_second_copy_is_not_nested_in_the_first(paste, state, tmp_path):
     ("page", "fragment", "program", "file"),
     [
         ("reference/import", "etcdctl export", "etcdctl", "keys.yml"),
-        ("runbooks/lost-folder", "etcdpy init", "ssh", "prod/token"),
+        ("runbooks/lost-folder", "prod/fetched", "ssh", "prod/token"),
     ],
 )
 def test_a_failed_repetition_keeps_what_was_saved(
@@ -129,6 +129,42 @@ def test_a_failed_repetition_keeps_what_was_saved(
     assert (tmp_path / file).read_text() == "saved\n"
     assert done.returncode != 0
     assert "disable" not in calls
+
+
+@pytest.fixture
+def new_backup(tmp_path):
+    """The stolen-folder runbook's commands for a new backup, with SSH's input saved in files."""
+    (tmp_path / "prod").mkdir()
+    (tmp_path / "prod/backup.key").write_text("stolen\n")
+    ssh = 'ssh() { echo ssh "$@" >>calls; case $2 in *backup.key*) cat >$1.key;; esac; }\n'
+    return ssh + get_block("docs/runbooks/lost-folder.md", "old-backup.key").text
+
+
+def test_a_repeated_change_of_the_backup_key_keeps_both_keys(paste, new_backup, tmp_path):
+    paste(new_backup)
+    new_key = (tmp_path / "prod/backup.key").read_text()
+    assert re.fullmatch(r"[0-9a-f]{64}\n", new_key)
+    paste(new_backup)
+    assert (tmp_path / "prod/old-backup.key").read_text() == "stolen\n"
+    assert (tmp_path / "prod/backup.key").read_text() == new_key
+    assert [path.read_text() for path in tmp_path.glob("root@*.key")] == [new_key] * 3
+
+
+def test_the_backup_gets_no_new_url_while_a_machine_has_the_stolen_key(paste, new_backup):
+    """That member would encrypt the new backup with the thief's key."""
+    assert "--backup-url" in paste(new_backup)[1]
+    done, calls = paste(new_backup.replace("{ echo", "{ [ $1 != root@10.0.1.12 ] || return; echo"))
+    assert done.returncode != 0
+    assert "--backup-url" not in calls
+
+
+@pytest.mark.parametrize(
+    "page", ["guides/back-up", "start/production-cluster", "runbooks/backup-target"]
+)
+def test_the_checks_of_the_backup_say_what_to_do_if_root_cannot_read_it(page):
+    sections = (ROOT / f"docs/{page}.md").read_text().split("\n## ")
+    (check,) = [text for text in sections if text.startswith("Check") and "etcdpy verify" in text]
+    assert "runuser -u etcdpy --" in check
 
 
 def test_packages_are_installed_with_a_command_that_can_be_repeated():

@@ -68,10 +68,11 @@ _REASONS = {
     "needs systemd; tests/deploy/second_year.sh runs it": {
         "docs/start/production-cluster.md": ("cluster.env", "etcdpy init prod &&\n(for"),
         "docs/guides/members.md": ("uninstall",),
-        "docs/runbooks/lost-folder.md": ("etcdpy init", "etcdpy install"),
+        "docs/runbooks/lost-folder.md": ("prod/fetched", "etcdpy install"),
     },
     "needs systemd; tests/deploy/restart.sh runs it": {
-        "docs/runbooks/certificates.md": ("install $ip ||",)
+        "docs/runbooks/certificates.md": ("install $ip ||",),
+        "docs/runbooks/lost-folder.md": ("old-backup.key", "etcdpy verify"),
     },
     "tests/deploy/test_package.py tests its files": {
         "docs/start/install.md": ("make package", "tar -C")
