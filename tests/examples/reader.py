@@ -121,9 +121,9 @@ class Reader(Machine):
             process.wait()
         super().close()
         # pytest deletes the directory next. A job that has not seen `done` by then would never end.
-        wait_until(lambda: not self._has_processes(), DEADLINE_S, "the jobs to end")
+        wait_until(lambda: not self.has_processes(), DEADLINE_S, "the jobs to end")
 
-    def _has_processes(self) -> bool:
+    def has_processes(self) -> bool:
         directories = (process.info["cwd"] for process in psutil.process_iter(["cwd"]))
         return str(self.directory) in directories
 
