@@ -4,7 +4,7 @@
 #   restart.sh CHECKOUT
 # SECTIONS="..." selects from `every` below. Each section has its own machines, and JOBS of them run side by side.
 # Each section ends with "SECTION: N of M checks hold". Exit 0 only where all do.
-every='upgrade setting machines mistakes renewal authority stolen files first forms'
+every='upgrade setting machines mistakes renewal authority stolen disk files first forms'
 if [ -z "${SECTION:-}" ]; then
   . "$(dirname "$0")/machines.sh"; prepare
   once sudo sh -c 'apt-get -o APT::Sandbox::User=root download sudo && mv sudo_*.deb sudo.deb'
@@ -225,7 +225,7 @@ section_authority() {
 # The thief has a copy of the folder, and saves the certificate that a member shows after each rollout.
 section_stolen() {
   local runbook=runbooks/lost-folder updated="Updated Updated Updated 0" give_ca='cp prod/ca.pem new; mv new client-ca.pem' i
-  local rollout=$(block 'Change a setting' 1 $page) token=$(openssl rand -hex 32) key=$(openssl rand -hex 32)
+  local rollout=$(block 'Change a setting' 1 $page) token=$(openssl rand -hex 32)
   local save='openssl s_client -connect 10.0.1.11:2379 2>/dev/null | openssl x509 >$(mktemp -p shown)'
   local peer="curl -s -o /dev/null -w '%{http_code} ' --cacert prod/ca.pem https://10.0.1.10:2380/version"
   local v2='curl -s -o /dev/null -w "%{http_code} " --cacert prod/ca.pem https://10.0.1.10:2379/v2/auth/users'
@@ -251,11 +251,49 @@ section_stolen() {
     $(block 'Change the root password' 1 guides/secure | sed '2s/$/ <password/; 3s/$/ <twice/'); cp password prod/root-password; $rollout"
   home "the thief's password and login are rejected" "401 401 " "$uses_secrets"
   for i in 1 2 3; do runs $i "a new join token" "echo $token >/etc/etcdpy.token; systemctl restart etcdpy"; voting $i "three voters"; done
-  for i in 1 2 3; do runs $i "a new backup key" "mkdir -p /mnt/etcdpy-backup/second; echo $key >/etc/etcdpy/backup.key"; done
-  ends "a new backup" "Restarted Restarted Restarted 0" "echo $token >prod/token; echo $key >prod/backup.key
-    etcdpy init prod --backup-url /mnt/etcdpy-backup/second; $rollout"
-  soon 1 "is intact" "result: intact" "etcdpy verify /mnt/etcdpy-backup/second --backup-key-file /etc/etcdpy/backup.key | grep -o 'result: intact'"
+
+  local new_key=$(block 'If the folder was stolen' 1 $runbook) verification=$(block 'If the folder was stolen' 2 $runbook)
+  ends "a new backup" "Restarted Restarted Restarted 0" "$new_key; $rollout"
+  ends "a new backup, repeated" "Nothing Nothing Nothing 0" "$new_key; $rollout"
+  # verify_with KEY URL: verifies a backup with a key from the workstation
+  verify_with() { echo "scp $1 root@10.0.1.10:key; ssh root@10.0.1.10 /opt/etcdpy/bin/etcdpy verify $2 --backup-key-file key"; }
+  soon 1 "has a checkpoint" restorable "set -a; . /etc/etcdpy.env; etcdpy backup list \$ETCD_BACKUP_URL | grep -om1 restorable"
+  home "and is intact" "result: intact" "$verification"
+  home "the folder's key reads it" "result: intact" "$(verify_with prod/backup.key /mnt/etcdpy-backup/second)"
+  ends "the thief's key does not" 2 "$(verify_with thief/backup.key /mnt/etcdpy-backup/second)"; says "but the key file holds key"
+  home "the kept key reads the old backup" "result: intact" "$(verify_with prod/old-backup.key /mnt/etcdpy-backup)"
   home "the runbook's check" "is healthy" ". prod/root.sh; etcdctl --command-timeout 60s --dial-timeout 60s endpoint health --cluster"
+}
+
+# The data moves to network disks, and the old files stay below the mount points. At the next boot, the disks are late.
+section_disk() {
+  # /var/lib/containers is another file system than a machine's root. The mount helper waits until the disk is attached.
+  local data=/var/lib/etcdpy/data disk=/var/lib/containers/disk i
+  local helper='#!/bin/sh\nuntil [ -e /run/attached ]; do sleep 1; done\nexec mount -i --bind "$1" "$2"\n'
+  local options=([1]=_netdev [2]=_netdev [3]=_netdev,noauto,x-systemd.automount)
+  cluster
+  for i in 1 2 3; do
+    runs $i "the data moves" "printf '$helper' >/sbin/mount.late; chmod +x /sbin/mount.late; touch /run/attached
+      systemctl stop etcdpy; cp -a $data $disk
+      echo '$disk $data late ${options[i]},x-systemd.mount-timeout=infinity 0 0' >>/etc/fstab
+      mount $data; systemctl start etcdpy"
+    voting $i "three voters"
+  done
+  runs 1 "a write after the move" "$login; etcdctl put moved kept"
+  check_client; client=
+
+  for i in 1 2 3; do on $i 'systemctl stop etcdpy; touch /root/stopped'; done
+  for i in 1 2 3; do reboot $i; done
+  for i in 1 2 3; do
+    soon $i "member $i refuses the old copy" "$data is not mounted" "journalctl -u etcdpy | grep -om1 '$data is not mounted'"
+  done
+  check "and writes nothing to it" "$(each "find $data -type f -newer /root/stopped | wc -l")" "0 0 0"
+  for i in 1 2 3; do on $i 'touch /run/attached'; done
+  # The machines cannot use autofs.
+  runs 3 "a mount in place of the automounter" "mount $data"
+  for i in 1 2 3; do soon $i "member $i starts by itself" active 'systemctl is-active etcdpy'; done
+  soon 1 "the write is there" kept "$login; etcdctl get moved --print-value-only"
+  voting 1 "three voters"
 }
 
 section_files() {
