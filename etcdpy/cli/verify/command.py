@@ -9,7 +9,6 @@ from typing import Final
 
 from etcdpy.base.errors import ConfigError, FatalError
 from etcdpy.base.go.durations import NS_PER_MS, NS_PER_S, format_duration, parse_period_ns
-from etcdpy.base.go.os_errors import reason_of
 from etcdpy.base.go.sizes import size_text
 from etcdpy.base.progress import printable
 from etcdpy.cli.common.command import Command, Invocation
@@ -19,6 +18,7 @@ from etcdpy.cli.verify.etcd_directory import check_etcd_directory
 from etcdpy.cli.verify.files import SourceFiles
 from etcdpy.cli.verify.report import DAMAGED, INTACT, UNCHECKED, CannotCheckError, Report
 from etcdpy.cli.verify.snapshot_file import check_snapshot_file
+from etcdpy.server.backup.directory import explain_error
 from etcdpy.server.backup.envelope import read_key_file
 from etcdpy.server.backup.objects import is_timeline_id
 from etcdpy.server.restore.continuous.times import format_time_ms
@@ -106,7 +106,7 @@ def _check(invocation: Invocation, report: Report) -> int | None:
         names = SourceFiles().list_names(source) if path.is_dir() else []
         is_member = bool(names) and any((path / name).exists() for name in _MEMBER_NAMES)
     except OSError as error:
-        raise CannotCheckError(f"cannot read {error.filename}: {reason_of(error)}") from error
+        raise CannotCheckError(f"cannot read {error.filename}: {explain_error(error)}") from error
     if path.is_file():
         check_snapshot_file(path, report, checks_hash=not values["skip-hash-check"])
         return modified_ms

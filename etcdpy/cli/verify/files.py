@@ -12,6 +12,7 @@ from etcdpy.base.go.os_errors import reason_of
 from etcdpy.cli.verify.report import CannotCheckError
 from etcdpy.mvcc.engine.core import Engine
 from etcdpy.mvcc.engine.version_file import VersionFile, versions_name
+from etcdpy.server.backup.directory import explain_error
 from etcdpy.server.engine.loading import new_engine
 from etcdpy.store.disk.files import UnsyncedFiles
 from etcdpy.store.disk.read_only_files import ReadOnlyFiles
@@ -29,7 +30,7 @@ def accessing(path: str) -> Iterator[None]:
         yield
     except OSError as error:
         if error.errno in ACCESS_ERRORS:
-            raise CannotCheckError(f"cannot read {path}: {reason_of(error)}") from error
+            raise CannotCheckError(f"cannot read {path}: {explain_error(error)}") from error
         raise
 
 

@@ -204,3 +204,16 @@ def test_a_continuous_backup(tmp_path):
     flip(chunk := min(backup.glob("*/chunks/[0-9a-f]*")), -1)
     code, _, err = verify(backup, flag, "--quiet")
     assert (code, chunk.name in err) == (1, True), err
+
+
+def test_root_is_advised_to_check_an_unreadable_directory_as_its_owner(tmp_path, monkeypatch):
+    """An NFS server with the default `root_squash` treats root as the user nobody."""
+
+    def deny(_files, path):
+        raise PermissionError(errno.EACCES, "Permission denied", path)
+
+    monkeypatch.setattr(os, "geteuid", lambda: 0)
+    monkeypatch.setattr("etcdpy.store.disk.read_only_files.ReadOnlyFiles.list_names", deny)
+    result = verify(tmp_path)
+    assert result.code == 2
+    assert "runuser -u etcdpy --" in result.err
