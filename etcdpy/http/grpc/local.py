@@ -74,7 +74,7 @@ class InProcessServer:
         key = (path, *metadata)
         head = self._heads.get(key)
         if head is None:
-            fields = [*_FIXED_FIELDS, (b":path", path.encode()), *metadata]
+            fields = [(b":path", path.encode()), *_FIXED_FIELDS, *metadata]
             size = size_of(fields)
             head = oversized_head() if size > FIELDS_BYTES_MAX else read_head(fields)
             if size <= _CACHED_BYTES_MAX and head.timeout_ns is None:

@@ -34,6 +34,8 @@ from etcdpy.http.http2.frames import (
     LAST_STREAM,
     NO_STREAM,
     Http2ConnectionError,
+    check_ignored,
+    check_setting,
     unpad,
 )
 from etcdpy.http.http2.header_blocks import PartialHeaderBlock, strip
@@ -174,17 +176,13 @@ class FrameReader:
 
     def _open(self, stream: bytes, is_last: bool, block: bytes) -> None:
         """Start a call, or handle the client's trailers on an open stream."""
-        head = self._heads.read(block)  # always decode, to keep the HPACK table in sync
-        sender = self._sender
-        if stream <= self.last:
-            call = sender.calls.get(stream)
-            if call is not None and not call.is_input_over:
-                if not is_last:
-                    raise Http2ConnectionError(frames.PROTOCOL_ERROR, "trailers without END_STREAM")
-                call.end_input()
-            return
         if not stream[3] & 1:
             raise Http2ConnectionError(frames.PROTOCOL_ERROR, "client stream IDs must be odd")
+        if stream <= self.last:
+            self._handle_trailers(stream, is_last, block)
+            return
+        head = self._heads.read(block)
+        sender = self._sender
         self.last = stream
         if head.http_fields is not None:
             self._open_http(stream, is_last, head)
@@ -206,6 +204,21 @@ class FrameReader:
                 return
             if is_last:
                 call.end_input()
+
+    def _handle_trailers(self, stream: bytes, is_last: bool, block: bytes) -> None:
+        """Handle a second header block, which may only end the request."""
+        fields = self._heads.read_trailers(block)  # always decode, to keep the HPACK table in sync
+        is_valid = is_last and not any(name.startswith(b":") for name, _ in fields)
+        call = self._sender.calls.get(stream)
+        if call is None:
+            # Valid trailers may have been in flight when the stream was closed.
+            if not is_valid:
+                raise Http2ConnectionError(frames.PROTOCOL_ERROR, "HEADERS on a closed stream")
+        elif is_valid and not call.is_input_over:
+            call.end_input()
+        else:
+            self._spend(1)  # a reset that the client provokes must cost as much as its own
+            call.reset(frames.STREAM_CLOSED if call.is_input_over else frames.PROTOCOL_ERROR)
 
     def _admit_delayed(self, call: Call) -> bool:
         """Date a call back to its arrival. Reject it, and return False, if it is too late."""
@@ -253,6 +266,8 @@ class FrameReader:
         if call is None:
             if stream > self.last or stream == NO_STREAM:
                 raise Http2ConnectionError(frames.PROTOCOL_ERROR, "DATA on an unopened stream")
+            if flags & frames.PADDED:
+                unpad(data[at : at + size])  # this rejects invalid padding
             if size < UPDATE_BYTES_MIN:
                 self._spend(1)  # the call has already finished or was cancelled
         elif (
@@ -322,6 +337,8 @@ class FrameReader:
                 call.reset(frames.PROTOCOL_ERROR)
         elif stream > self.last:
             raise Http2ConnectionError(frames.PROTOCOL_ERROR, "WINDOW_UPDATE on an unopened stream")
+        elif not size:
+            self._sender.put(frames.reset(stream, frames.PROTOCOL_ERROR))
 
     def _handle_other(self, kind: int, flags: int, stream: bytes, payload: bytes) -> None:
         """Handle any frame other than DATA and a simple, complete HEADERS."""
@@ -344,6 +361,7 @@ class FrameReader:
         elif kind == frames.PUSH_PROMISE:
             raise Http2ConnectionError(frames.PROTOCOL_ERROR, "PUSH_PROMISE from a client")
         else:  # PRIORITY, GOAWAY (the client will close by itself) or an unknown type
+            check_ignored(kind, stream, payload)
             self._spend(1)
 
     def _handle_continuation(self, flags: int, stream: bytes, payload: bytes) -> None:
@@ -387,6 +405,8 @@ class FrameReader:
         for at in range(0, len(payload), 6):
             key = int.from_bytes(payload[at : at + 2], "big")
             value = int.from_bytes(payload[at + 2 : at + 6], "big")
+            if sender.is_tls:  # without TLS, etcd ignores invalid values
+                check_setting(key, value)
             if key == frames.INITIAL_WINDOW_SIZE:
                 # This setting changes the window of every open call.
                 self._spend(len(sender.calls) // 10)

@@ -15,6 +15,7 @@ from etcdpy.base.go.gotext import go_quote_bytes
 from etcdpy.base.go.grpc_codes import Code
 from etcdpy.http.http2.frames import FRAME_SIZE_ERROR, PROTOCOL_ERROR
 from etcdpy.http.http2.hpack import Field, HpackDecoder, literal, size_of
+from etcdpy.http.http2.translation import PSEUDO_NAMES
 
 GRPC: Final = b"application/grpc"
 GZIP: Final = b"gzip"
@@ -40,7 +41,7 @@ _BASE64: Final = re.compile(
 ).fullmatch
 _NOT_BASE64: Final = re.compile(rb"[^A-Za-z0-9+/]").search
 # Transport headers that are not passed on as metadata.
-_OWN_FIELDS: Final = frozenset([b":scheme", b"te", b"user-agent", b"grpc-accept-encoding"])
+_OWN_FIELDS: Final = frozenset([b"te", b"user-agent", b"grpc-accept-encoding"])
 
 
 class Rejection:
@@ -138,6 +139,11 @@ class HeadReader:
             self._cache[block] = head
         return head
 
+    def read_trailers(self, block: bytes) -> list[Field]:
+        """Decode a request's trailers; oversized ones are dropped. Raises: Http2ConnectionError."""
+        self._cache.clear()  # they may change the HPACK table
+        return self._fields.read(block) or []
+
     def _find_timed(self, fields: list[Field]) -> Head | None:
         """Return the head for fields that differ from earlier ones only in a valid timeout."""
         at = self._timeout_at
@@ -180,19 +186,21 @@ def _http_head(fields: list[Field]) -> Head:
 def read_head(fields: list[Field], has_http: bool = False) -> Head:
     """Interpret decoded fields. Without `has_http`, a request that is not gRPC is rejected."""
     head = Head()
+    pseudo_headers: dict[bytes, bytes] = {}
+    for name, value in fields:
+        if name not in PSEUDO_NAMES or name in pseudo_headers:
+            break  # `_handle_other` rejects any later pseudo-header
+        pseudo_headers[name] = value
+    head.path = pseudo_headers.get(b":path", b"")
+    head.method = pseudo_headers.get(b":method", b"")
+    head.authority = pseudo_headers.get(b":authority", b"")
     content_type = b""
-    for field in fields:
+    for field in fields[len(pseudo_headers) :]:
         name, value = field
-        if name == b":path":
-            head.path = value
-        elif name == b":method":
-            head.method = value
-        elif name == b"content-type":
+        if name == b"content-type":
             content_type = value
         elif name == _TIMEOUT:
             _handle_timeout(head, value)
-        elif name == b":authority" and not head.authority:
-            head.authority = value
         elif name not in _OWN_FIELDS:
             _handle_other(head, field)
     if content_type != GRPC or head.method != b"POST" or head.encoding:
@@ -208,7 +216,7 @@ def _handle_other(head: Head, field: Field) -> None:
     name, value = field
     if name == b"grpc-encoding":
         head.encoding = b"" if value == b"identity" else value
-    elif name == b"connection" or name.startswith(b":"):  # an unknown or repeated pseudo-header
+    elif name == b"connection" or name.startswith(b":") or name != name.lower():
         head.rejection = Rejection(b"", 0, "", reset=PROTOCOL_ERROR)
     else:
         if name == b"token" or (name == b"authorization" and head.token is None):

@@ -1,4 +1,4 @@
-"""HTTP/2 constants, and functions that encode frames.
+"""HTTP/2 constants, and functions that encode and check frames.
 
 The server, the client and the tests share them. Nothing here keeps state.
 
@@ -11,6 +11,8 @@ PREFACE: Final = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 HEADER_SIZE: Final = 9
 #: The default maximum frame size. We never advertise a larger one, and never send larger frames.
 FRAME_BYTES_MAX: Final = 16384
+#: The size of a stream's dependency and weight, in PRIORITY and HEADERS.
+PRIORITY_SIZE: Final = 5
 
 DATA: Final = 0
 HEADERS: Final = 1
@@ -115,3 +117,24 @@ def unpad(payload: bytes) -> bytes:
     if not payload or payload[0] >= len(payload):
         raise Http2ConnectionError(PROTOCOL_ERROR, "padding exceeds the frame length")
     return payload[1 : len(payload) - payload[0]]
+
+
+def check_ignored(kind: int, stream: bytes, payload: bytes) -> None:
+    """Reject a malformed frame of a type that has no effect here. Raises: Http2ConnectionError."""
+    if kind == PRIORITY and stream == NO_STREAM:
+        raise Http2ConnectionError(PROTOCOL_ERROR, "PRIORITY without a stream ID")
+    if kind == PRIORITY and len(payload) != PRIORITY_SIZE:
+        raise Http2ConnectionError(FRAME_SIZE_ERROR, "invalid PRIORITY length")
+    if kind == GOAWAY and stream != NO_STREAM:
+        raise Http2ConnectionError(PROTOCOL_ERROR, "GOAWAY with a stream ID")
+
+
+def check_setting(key: int, value: int) -> None:
+    """Reject an invalid value of a setting that has no effect here.
+
+    Raises: Http2ConnectionError.
+    """
+    if key == ENABLE_PUSH and value > 1:
+        raise Http2ConnectionError(PROTOCOL_ERROR, "ENABLE_PUSH must be 0 or 1")
+    if key == MAX_FRAME_SIZE and not FRAME_BYTES_MAX <= value < 2**24:
+        raise Http2ConnectionError(PROTOCOL_ERROR, "MAX_FRAME_SIZE is out of range")

@@ -14,7 +14,6 @@ from etcdpy.http.http2.hpack import FIELDS_BYTES_MAX
 #: Twice as many frames as the largest header list needs. The limit is low because each frame causes
 #: a copy of the block received so far.
 CONTINUATIONS_MAX: Final = 8
-_PRIORITY_BYTES: Final = 5
 
 
 def strip(flags: int, payload: bytes) -> bytes:
@@ -22,9 +21,9 @@ def strip(flags: int, payload: bytes) -> bytes:
     if flags & frames.PADDED:
         payload = frames.unpad(payload)
     if flags & frames.PRIORITISED:
-        if len(payload) < _PRIORITY_BYTES:
+        if len(payload) < frames.PRIORITY_SIZE:
             raise Http2ConnectionError(frames.FRAME_SIZE_ERROR, "truncated priority in HEADERS")
-        payload = payload[_PRIORITY_BYTES:]
+        payload = payload[frames.PRIORITY_SIZE :]
     return payload
 
 

@@ -17,7 +17,7 @@ _NAME: Final = re.compile(rb"[!#$%&'*+\-.^_`|~0-9a-z]+").fullmatch
 _METHOD: Final = re.compile(rb"[!#$%&'*+\-.^_`|~0-9A-Za-z]+").fullmatch
 _PATH: Final = re.compile(rb"\*|/[^\x00-\x20\x7f]*").fullmatch
 _CONTROL: Final = re.compile(rb"[\x00-\x08\x0a-\x1f\x7f]").search
-_PSEUDO_NAMES: Final = frozenset([b":method", b":scheme", b":authority", b":path"])
+PSEUDO_NAMES: Final = frozenset([b":method", b":scheme", b":authority", b":path"])
 #: Headers that describe an HTTP/1 connection and are forbidden in HTTP/2.
 _CONNECTION_NAMES: Final = frozenset(
     [b"connection", b"keep-alive", b"proxy-connection", b"transfer-encoding", b"upgrade"]
@@ -41,7 +41,7 @@ def format_request(fields: list[Field], *, has_body: bool) -> bytes | None:
     for name, value in fields:
         if _CONTROL(value):
             return None
-        if name in _PSEUDO_NAMES:
+        if name in PSEUDO_NAMES:
             if is_pseudo_over or name in pseudo:
                 return None
             pseudo[name] = value
