@@ -5,6 +5,7 @@ import os
 import re
 import socket
 
+import psutil
 import pytest
 
 from tests.examples.reader import DEADLINE_S, MARKS, Reader, machine, reader
@@ -47,6 +48,11 @@ def start_stubborn_job(machine: Reader, prefix: str) -> None:
 
 def wait_for_all_to_end(machine: Reader) -> None:
     wait_until(lambda: not machine.has_processes(), DEADLINE_S, "the end of the job")
+
+
+def has_job(machine: Reader) -> bool:
+    processes = (process.info for process in psutil.process_iter(["cwd", "name"]))
+    return {"cwd": str(machine.directory), "name": "timeout"} in processes
 
 
 def longest_time_s(steps: list[str]) -> float:
@@ -97,6 +103,53 @@ def test_the_job_ends_if_a_signal_ends_the_renewals(machine: Reader, shell: str)
         command sleep 0.05
     }""")
     start_stubborn_job(machine, shell)
+    machine.wait_for_file("log", "start\n")
+    wait_for_all_to_end(machine)
+
+
+def test_the_job_ends_if_the_search_for_its_processes_fails(machine: Reader) -> None:
+    machine.define("curl() { [ ! -s log ]; }")
+    machine.define("sort() { ! kill -0 $lock_job; }")  # prints nothing, as at the process limit
+    start_stubborn_job(machine, "")
+    machine.wait_for_file("log", "start\n")
+    wait_for_all_to_end(machine)
+
+
+def test_bash_ends_the_job_if_a_renewal_is_held_up(machine: Reader) -> None:
+    """That happens when bash repeats a failed fork."""
+    machine.define("curl() { [ ! -s log ] || until [ -e done ]; do sleep; done; }")
+    lock = machine.scripts / "lock.sh"
+    lock.write_text(re.sub(r"TMOUT=\d+", "TMOUT=2", lock.read_text()))
+    start_stubborn_job(machine, "bash")
+    machine.wait_for_file("log", "start\n")
+    wait_until(lambda: not has_job(machine), DEADLINE_S, "the end of the job")
+
+
+@pytest.mark.parametrize("name", ["ABRT", "PIPE", "TTIN", "TTOU"])
+def test_renewals_outlast_a_signal_to_the_group(machine: Reader, name: str) -> None:
+    machine.define("curl() { [ ! -e sent ] || touch renewed; [ ! -s log ] || touch guarded; }")
+    # The kernel discards TTIN and TTOU for an orphaned group, so the script gets one from bash.
+    start = "sh 'my bin'/lock.s? /l sh job.sh & until [ -e guarded ]; do sleep 0.05; done"
+    finish = "touch sent; until [ -e done ]; do sleep 0.05; done; kill -CONT -$!"
+    (machine.directory / "run.sh").write_text(f"set -m; {start}; kill -{name} -$!; {finish}")
+    machine.cron("ulimit -c 0; bash run.sh")
+    machine.wait_for_file("renewed", "")
+
+
+def test_inherited_job_control_does_not_release_the_lock(machine: Reader) -> None:
+    machine.define(AGREEING_CURL)
+    script = machine.cron("env SHELLOPTS=monitor bash lock.sh /l sh -c 'sleep 0.2; exit 7'")
+    script.finish(status=7)
+
+
+def test_a_process_with_a_line_break_in_its_name_is_killed_too(machine: Reader) -> None:
+    machine.define(AGREEING_CURL)
+    machine.define("sleep() { [ ! -s log ] && command sleep 0.05; }")
+    (machine.directory / "job.sh").write_text("""mkfifo idle; bash -c 'set -m; (
+        printf "a\\n" > /proc/self/comm; echo start > log
+        until [ -e done ]; do read -t 0.05 <> idle; done
+    ) & wait'""")
+    machine.cron("lock.sh /l sh job.sh")
     machine.wait_for_file("log", "start\n")
     wait_for_all_to_end(machine)
 
