@@ -15,8 +15,8 @@ majority with working disks can elect another. See `_check_quorum` and `_test_di
 Source: Raft (thesis), sections 4.2.3, 6.2, 9.6, 3.10.
 """
 
-from etcdpy.consensus import log_conflicts, membership, replication, retention
-from etcdpy.consensus.messages import HINT_TRANSFER, EntryKind, Message, MessageKind, Role
+from etcdpy.consensus import log_conflicts, membership, posting, replication, retention
+from etcdpy.consensus.messages import EntryKind, Message, MessageKind, Role
 from etcdpy.consensus.quorum import VoteResult, majority, vote_result
 from etcdpy.consensus.state import State
 
@@ -130,7 +130,7 @@ def _become_pre_candidate(state: State) -> None:
     state.leader_id = 0
     state.votes.clear()
     _test_disk(state)
-    _request_votes(state, MessageKind.PRE_VOTE, state.term + 1, hint=0)
+    _request_votes(state, MessageKind.PRE_VOTE, state.term + 1)
     state.votes[state.id] = True  # a pre-vote is not binding, so it need not be persisted
 
 
@@ -179,15 +179,15 @@ def _become_candidate(state: State, *, is_transfer: bool = False) -> None:
     state.role = Role.CANDIDATE
     state.vote = state.id
     # The candidate's own vote counts once it is on disk; see `own_vote_persisted`.
-    hint = HINT_TRANSFER if is_transfer else 0
-    _request_votes(state, MessageKind.VOTE, state.term, hint)
+    _request_votes(state, MessageKind.VOTE, state.term, is_transfer=is_transfer)
 
 
-def _request_votes(state: State, kind: MessageKind, term: int, hint: int) -> None:
-    log = state.log
+def _request_votes(
+    state: State, kind: MessageKind, term: int, *, is_transfer: bool = False
+) -> None:
     for voter in state.voters:
         if voter != state.id:
-            state.post(kind, voter, log.last_index, log.last_term, term=term, hint=hint)
+            posting.post_vote_request(state, kind, voter, term, is_transfer=is_transfer)
 
 
 def own_vote_persisted(state: State) -> None:
@@ -222,22 +222,11 @@ def on_vote_request(state: State, message: Message) -> None:
 def respond_to_vote(state: State, request: Message, *, is_granted: bool) -> None:
     """Respond to a vote request, including our commit index for `learn_commit`."""
     is_pre_vote = request.kind is MessageKind.PRE_VOTE
-    log = state.log
     # A granted pre-vote leaves the requester in the term before ours. It must not commit entries
     # that the leader of that term may lack, or it would take that leader's log for a conflict.
     stays_behind = is_pre_vote and is_granted and request.term == state.term
-    commit = 0 if stays_behind else log.commit
-    log_term = log.term(commit) if commit else 0
-    state.post(
-        MessageKind.PRE_VOTE_RESPONSE if is_pre_vote else MessageKind.VOTE_RESPONSE,
-        request.sender,
-        # A granted pre-vote carries the requested term, and a rejection carries ours.
-        term=request.term if is_granted else state.term,
-        log_term=log_term,
-        commit=commit,
-        hint=log.terms.fingerprint_of(log_term),
-        is_rejected=not is_granted,
-    )
+    commit = 0 if stays_behind else state.log.commit
+    posting.post_vote_response(state, request, commit, is_granted=is_granted)
 
 
 def on_vote_response(state: State, message: Message) -> None:
@@ -308,7 +297,7 @@ def transfer_leadership(state: State, to: int) -> None:
     """Transfer leadership to voter `to`. A follower forwards the request to the leader."""
     if not state.is_leader:
         if state.leader_id:
-            state.post(MessageKind.TRANSFER, state.leader_id, index=to)
+            posting.post_transfer(state, to)
         return
     if to == state.id or to not in state.voters:
         return

@@ -15,6 +15,7 @@ that the waiting writes have failed anyway.
 
 from collections.abc import Sequence
 
+from etcdpy.consensus import posting
 from etcdpy.consensus.messages import Message, MessageKind
 from etcdpy.consensus.state import State
 
@@ -46,12 +47,8 @@ class Keepalive:
             return []
         self._allowance_ticks -= 1
         if state.is_leader:
-            promise = state.promises_confinement
-            return [
-                Message(MessageKind.HEARTBEAT, member_id, state.id, state.term, is_rejected=promise)
-                for member_id in state.progress
-                if member_id != state.id
-            ]
+            peer_ids = [member_id for member_id in state.progress if member_id != state.id]
+            return [posting.make_keepalive(state, peer_id) for peer_id in peer_ids]
         # Respond only to a leader that can reach this member, or its quorum check is defeated.
         if any(message.sender == state.leader_id for message in queued):
             return [Message(MessageKind.HEARTBEAT_RESPONSE, state.leader_id, state.id, state.term)]

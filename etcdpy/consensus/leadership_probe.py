@@ -25,12 +25,11 @@ from typing import Final
 from etcdpy.base.balances import check_balance
 from etcdpy.base.error_texts import RAFT_INTERNAL, TIMED_OUT, TOO_MANY, TOO_MANY_REQUESTS
 from etcdpy.base.errors import EtcdError
+from etcdpy.consensus import posting
 from etcdpy.consensus.keepalive import Keepalive
 from etcdpy.consensus.messages import (
     APPEND,
     FIRST_PROBE_NUMBER,
-    HINT_LEADER_CONFIRMED,
-    HINT_PROBE_RESPONSE,
     Message,
     MessageKind,
 )
@@ -100,8 +99,7 @@ class LeadershipProbe:
             announced_term, _ = state.observations.announced_leader
             if message.term > announced_term:
                 state.observations.announced_leader = (message.term, message.sender)
-        # `context` is the `probe_number`. Reading the field directly saves a call for every append.
-        if message.context < FIRST_PROBE_NUMBER:
+        if not message.is_probe:
             return False
         # The core would take a probe for a heartbeat, and end any campaign of this member.
         if kind is _HEARTBEAT and message.term >= state.persisted_hard_state.term:
@@ -173,19 +171,20 @@ class LeadershipProbe:
         state = self._state
         keepalive = self._keepalive
         self._number += 1
-        hint = HINT_LEADER_CONFIRMED if self._ticks < self._confirmed_until else 0
+        is_confirmed = self._ticks < self._confirmed_until
         probes = [
-            self._make(_HEARTBEAT, member_id, state.term, hint, self._number)
+            posting.make_probe(
+                state,
+                member_id,
+                self._number,
+                is_leader_confirmed=is_confirmed,
+                is_disk_stalled=keepalive.is_stalled,
+            )
             for member_id in member_ids
             if member_id != state.id and not (keepalive.is_spent and member_id in self._older_peers)
         ]
         self._send(probes)
         self._release()  # there may be no other voter
-
-    def _make(self, kind: MessageKind, to: int, term: int, hint: int, number: int) -> Message:
-        sender = self._state.id
-        is_stalled = self._keepalive.is_stalled
-        return Message(kind, to, sender, term, is_rejected=is_stalled, hint=hint, context=number)
 
     def _on_probe(self, probe: Message) -> None:
         state = self._state
@@ -200,8 +199,8 @@ class LeadershipProbe:
             state.observations.confirmed_leader = (term, sender)
             state.observations.is_leader_stalled = probe.is_disk_stalled
             self._probed_until = self._ticks + state.config.election_ticks
-        number = probe.probe_number
-        self._send([self._make(_HEARTBEAT_RESPONSE, sender, term, HINT_PROBE_RESPONSE, number)])
+        is_stalled = self._keepalive.is_stalled
+        self._send([posting.make_probe_response(state, probe, is_disk_stalled=is_stalled)])
 
     def _on_response(self, message: Message) -> None:
         state = self._state

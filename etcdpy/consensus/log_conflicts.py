@@ -90,8 +90,9 @@ def find_append_conflict(log: RaftLog, append: Message) -> str:
     entries = append.entries
     last = log.terms.starts[-1]
     is_in_last_term = append.log_term == last.term == append.term and append.index >= last.index
-    if is_in_last_term and append.context == last.fingerprint:
-        # Nearly every append ends here. Reading `context` instead of `fingerprint` saves a call.
+    if is_in_last_term and append.fingerprint == last.fingerprint:
+        # Nearly every append continues the newest term of this log, from the same leader. All its
+        # entries then belong to that term too, so the checks below could find nothing.
         return ""
     evidence = find_conflict(log, append.index, append.log_term, append.fingerprint)
     if evidence or not entries:

@@ -170,7 +170,10 @@ APPEND_RESPONSE: Final = MessageKind.APPEND_RESPONSE
 SNAPSHOT: Final = MessageKind.SNAPSHOT
 REMOVED: Final = MessageKind.REMOVED
 
-# The flags that a sender puts into `Message.hint`. The accessors of Message describe them.
+_HEARTBEAT_KINDS: Final = (MessageKind.HEARTBEAT, MessageKind.HEARTBEAT_RESPONSE)
+
+# The flags that `posting` puts into `Message.hint`. They can all be 1, because each belongs to
+# another kind of message.
 HINT_COMMIT_ONLY: Final = 1
 HINT_CONFINED: Final = 1
 HINT_TRANSFER: Final = 1
@@ -184,9 +187,8 @@ FIRST_PROBE_NUMBER: Final = 1 << 61
 class Message(NamedTuple):
     """A message between two members. MessageKind documents the fields that each kind uses.
 
-    The wire format is fixed, so the kinds share `hint` and `context`. Read them through the
-    accessor for each meaning. Only code that runs for every append reads the fields, to save a call
-    (`tests.budgets`).
+    The wire format is fixed, so the kinds share some fields. `posting` packs them. Read them through
+    the accessor for each meaning, which is valid only for the kinds that list it.
     """
 
     kind: MessageKind
@@ -230,8 +232,7 @@ class Message(NamedTuple):
     @property
     def promises_confinement(self) -> bool:
         """Whether the leader that sends this message never passes a confined proposal on."""
-        is_probe = self.kind is MessageKind.HEARTBEAT and self.context >= FIRST_PROBE_NUMBER
-        return self.is_rejected and not is_probe  # in a probe, the field is `is_disk_stalled`
+        return self.is_rejected and not self.is_probe  # in a probe, the field is `is_disk_stalled`
 
     @property
     def is_transfer(self) -> bool:
@@ -252,6 +253,11 @@ class Message(NamedTuple):
     def read_round(self) -> int:
         """The round of reads that a heartbeat or its response confirms, or 0 for none."""
         return self.context
+
+    @property
+    def is_probe(self) -> bool:
+        """Whether this is a leadership probe or the response to one. It is valid for all kinds."""
+        return self.context >= FIRST_PROBE_NUMBER and self.kind in _HEARTBEAT_KINDS
 
     @property
     def probe_number(self) -> int:

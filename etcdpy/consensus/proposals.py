@@ -20,12 +20,10 @@ from collections import OrderedDict, deque
 from collections.abc import Callable, Sequence
 from functools import partial
 
-from etcdpy.consensus import membership, replication, resending
+from etcdpy.consensus import membership, posting, replication, resending
 from etcdpy.consensus.messages import (
-    HINT_CONFINED,
     LEADER,
     NORMAL,
-    PROPOSE,
     Entry,
     EntryKind,
     Message,
@@ -142,7 +140,7 @@ def flush(state: State) -> None:
     while state.queued_changes:
         changes = _dequeue(state, state.queued_changes, state.config.append_bytes_max)
         entries = [Entry(0, 0, EntryKind.CONF_CHANGE, change.data) for change in changes]
-        _post_forward(state, entries, is_confined=False)
+        posting.post_forward(state, entries, is_confined=False)
     while state.queued:
         _forward(state, _dequeue(state, state.queued, state.config.append_bytes_max))
 
@@ -180,16 +178,11 @@ def _forward(state: State, batch: Sequence[QueuedProposal]) -> None:
     for data, until_tick, _ in batch:
         is_confined = state.has_leader_promised and resending.remember(state, data, until_tick)
         if entries and is_confined != are_confined:
-            _post_forward(state, entries, is_confined=are_confined)
+            posting.post_forward(state, entries, is_confined=are_confined)
             entries = []
         entries.append(Entry(0, 0, NORMAL, data))
         are_confined = is_confined
-    _post_forward(state, entries, is_confined=are_confined)
-
-
-def _post_forward(state: State, entries: Sequence[Entry], *, is_confined: bool) -> None:
-    hint = HINT_CONFINED if is_confined else 0
-    state.post(PROPOSE, state.leader_id, entries=entries, hint=hint, context=state.new_request_id())
+    posting.post_forward(state, entries, is_confined=are_confined)
 
 
 def on_propose(state: State, message: Message) -> None:

@@ -12,8 +12,8 @@ heartbeat response would. If that follower and the leader form a quorum, no roun
 Source: Raft (thesis), section 6.4.
 """
 
-from etcdpy.consensus import log_conflicts
-from etcdpy.consensus.messages import LEADER, Message, MessageKind, ReadState
+from etcdpy.consensus import log_conflicts, posting
+from etcdpy.consensus.messages import LEADER, Message, ReadState
 from etcdpy.consensus.quorum import majority
 from etcdpy.consensus.state import ReadRequest, ReadRound, State
 
@@ -31,7 +31,7 @@ def request_own(state: State, token: int) -> None:
 def on_read_index(state: State, message: Message) -> None:
     """Respond to another member's read request, or queue it for the next round."""
     if _is_quorum_with(state, message.sender) and is_commit_known(state):
-        _respond(state, message.sender, message.read_id, state.log.commit)
+        posting.post_read_response(state, message.sender, message.read_id, state.log.commit)
         return
     if len(state.reads_waiting) >= state.config.reads_count_max:
         state.counters.reads_dropped += 1
@@ -100,7 +100,7 @@ def flush(state: State) -> bool:
 def _forward(state: State, waiting: list[ReadRequest]) -> None:
     state.read_retry_elapsed = 0
     for _, read_id in waiting:
-        state.post(MessageKind.READ_INDEX, state.leader_id, context=read_id)
+        posting.post_read_request(state, read_id)
 
 
 def acknowledge(state: State, sender: int, read_round: int) -> None:
@@ -127,12 +127,7 @@ def _release(state: State, requests: list[ReadRequest], index: int) -> None:
         if sender == state.id:
             _release_own(state, read_id, index)
         else:
-            _respond(state, sender, read_id, index)
-
-
-def _respond(state: State, to: int, read_id: int, index: int) -> None:
-    fingerprint = state.log.terms.fingerprint_of(state.term)
-    state.post(MessageKind.READ_INDEX_RESPONSE, to, index, hint=fingerprint, context=read_id)
+            posting.post_read_response(state, sender, read_id, index)
 
 
 def _release_own(state: State, read_id: int, index: int) -> None:

@@ -9,12 +9,10 @@ from collections.abc import Sequence
 from typing import Final
 
 from etcdpy.base.errors import FatalError
-from etcdpy.consensus import log_conflicts, reads, resending, retention, terms
+from etcdpy.consensus import log_conflicts, posting, reads, resending, retention, terms
 from etcdpy.consensus.messages import (
-    APPEND,
     APPEND_RESPONSE,
     ENTRY_MEMORY_BYTES,
-    HINT_COMMIT_ONLY,
     EntriesRequest,
     Entry,
     Message,
@@ -75,17 +73,7 @@ def _send_commit(state: State, to: int, progress: Progress) -> None:
     if progress.state is not REPLICATE or progress.next <= last or len(progress.inflights):
         return
     progress.commit_sent = log.commit
-    term, _, fingerprint = log.terms.starts[-1]
-    state.post(
-        APPEND,
-        to,
-        last,
-        term,
-        log.commit,
-        is_rejected=state.promises_confinement,
-        hint=HINT_COMMIT_ONLY,
-        context=fingerprint,
-    )
+    posting.post_append(state, to, last, log.terms.starts[-1].term, is_commit_only=True)
 
 
 def _send_appends(
@@ -117,17 +105,7 @@ def _send_append(state: State, to: int, progress: Progress, entries: Sequence[En
             state.requests.append(request)
             return False
         entries = log.entries(progress.next, log.last_index + 1, state.config.append_bytes_max)
-    fingerprint = log.terms.fingerprint_of(previous_term)
-    state.post(
-        APPEND,
-        to,
-        previous,
-        previous_term,
-        log.commit,
-        entries=entries,
-        is_rejected=state.promises_confinement,
-        context=fingerprint,
-    )
+    posting.post_append(state, to, previous, previous_term, entries)
     progress.commit_sent = log.commit
     progress.sent(previous + len(entries), len(entries), size_of(entries))
     return True
@@ -165,17 +143,7 @@ def _send_snapshot(state: State, to: int, progress: Progress) -> None:
     retention.reserve(state, progress, meta.index)
     # Older releases reject a history, and may be members until terms have fingerprints.
     history = state.log.terms.newest(state.log.last_index) if state.has_term_fingerprints else []
-    entries = terms.to_entries(history)
-    message = Message(
-        MessageKind.SNAPSHOT,
-        to,
-        state.id,
-        state.term,
-        entries=entries,
-        is_rejected=state.promises_confinement,
-        snapshot=meta,
-    )
-    state.requests.append(SnapshotRequest(to, message))
+    state.requests.append(SnapshotRequest(to, posting.make_snapshot(state, to, meta, history)))
 
 
 def on_append_response(state: State, message: Message) -> None:
@@ -261,24 +229,11 @@ def own_persisted(state: State) -> None:
 def send_heartbeats(state: State) -> None:
     """Send every peer a heartbeat that carries the current read round."""
     read_round = 0 if state.read_round is None else state.read_round.number
-    log = state.log
     for member_id, progress in state.progress.items():
         if member_id != state.id:
-            match = progress.match
-            term = terms.find_term_at(log.terms.starts, match) or 0
             # Cap the commit index at `match`, because the member's later entries may conflict.
-            commit = min(match, log.commit)
-            fingerprint = log.terms.fingerprint_of(term)
-            state.post(
-                MessageKind.HEARTBEAT,
-                member_id,
-                match,
-                term,
-                commit,
-                is_rejected=state.promises_confinement,
-                hint=fingerprint,
-                context=read_round,
-            )
+            commit = min(progress.match, state.log.commit)
+            posting.post_heartbeat(state, member_id, progress.match, commit, read_round)
 
 
 def on_heartbeat_response(state: State, message: Message) -> None:
@@ -312,21 +267,12 @@ def _is_probe_large(state: State, progress: Progress) -> bool:
 
 def _send_empty_append(state: State, to: int, progress: Progress) -> None:
     """Send a paused member an empty append, whose response shows what became of the others."""
-    log = state.log
     previous = progress.next - 1
-    term = log.find_term(previous)
-    if term is None:
+    previous_term = state.log.find_term(previous)
+    if previous_term is None:
         _send_snapshot(state, to, progress)
-        return
-    state.post(
-        APPEND,
-        to,
-        previous,
-        term,
-        log.commit,
-        is_rejected=state.promises_confinement,
-        context=log.terms.fingerprint_of(term),
-    )
+    else:
+        posting.post_append(state, to, previous, previous_term)
 
 
 def report_unreachable(state: State, member_id: int) -> None:
@@ -414,18 +360,11 @@ def on_append(state: State, message: Message) -> None:
     last = log.maybe_append(index, term, entries)
     if last is not None:
         log.commit_to(min(message.commit, last))
-        if message.hint != HINT_COMMIT_ONLY:
+        if not message.is_commit_only:
             _respond(state, message, last)
         return
     possible_match, match_term = log.find_conflict_by_term(message.index, message.log_term)
-    state.post(
-        APPEND_RESPONSE,
-        message.sender,
-        message.index,
-        log_term=match_term,
-        is_rejected=True,
-        hint=possible_match,
-    )
+    posting.post_append_rejection(state, message, possible_match, match_term)
 
 
 def on_heartbeat(state: State, message: Message) -> None:
@@ -445,7 +384,7 @@ def on_heartbeat(state: State, message: Message) -> None:
     # An older release names no entry to compare, and a rolled-back log may have other ones there.
     if message.log_term or log.find_term(message.commit) == state.term:
         log.commit_to(message.commit)
-    state.post(MessageKind.HEARTBEAT_RESPONSE, message.sender, context=message.read_round)
+    posting.post_heartbeat_response(state, message)
 
 
 def on_snapshot(state: State, message: Message) -> None:

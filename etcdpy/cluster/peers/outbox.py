@@ -21,7 +21,7 @@ from etcdpy.cluster.peers.protocol import PeerLimits
 from etcdpy.cluster.peers.stats import AppendStats, FollowerStats, PeerCounters
 from etcdpy.cluster.peers.stream import IncomingStream, OutgoingStream, PeerStream
 from etcdpy.consensus.codec import encode_messages
-from etcdpy.consensus.messages import APPEND, HINT_COMMIT_ONLY, Message, MessageKind
+from etcdpy.consensus.messages import APPEND, Message, MessageKind
 
 log = logging.getLogger("etcdpy.rafthttp")
 
@@ -168,7 +168,7 @@ class Outbox:
         for message in messages:
             if message.kind is APPEND:
                 now = time.monotonic()  # uvloop's clock has only ms resolution
-                if message.hint != HINT_COMMIT_ONLY:
+                if not message.is_commit_only:
                     self.latency.append_sent(message.index + len(message.entries), now)
                 self._appends.sent.add(now, len(payload) // len(messages))
 
