@@ -15,7 +15,14 @@ majority with working disks can elect another. See `_check_quorum` and `_test_di
 Source: Raft (thesis), sections 4.2.3, 6.2, 9.6, 3.10.
 """
 
-from etcdpy.consensus import log_conflicts, membership, posting, replication, retention
+from etcdpy.consensus import (
+    log_conflicts,
+    membership,
+    posting,
+    replication,
+    retention,
+    stalled_disks,
+)
 from etcdpy.consensus.messages import EntryKind, Message, MessageKind, Role
 from etcdpy.consensus.quorum import VoteResult, majority, vote_result
 from etcdpy.consensus.state import State
@@ -68,24 +75,9 @@ def _tick_leader(state: State) -> None:
 
 def _check_quorum(state: State) -> None:
     """Step down unless a quorum of voters has been active since the last check."""
-    active: set[int] = set()
-    stalled = state.observations.stalled_peers.intersection(state.voters)
-    state.observations.stalled_peers.clear()
-    for member_id, progress in state.progress.items():
-        if member_id in state.voters and (member_id == state.id or progress.is_recent_active):
-            active.add(member_id)
-        if progress.match > progress.checked_match:
-            stalled.discard(member_id)  # its disk is only slow, so it can store a vote
-        retention.on_quorum_check(progress)
-        progress.is_recent_active = False
-        progress.checked_match = progress.match
-    # A successor needs a majority of the other voters, or this member's vote and thus a link to it.
-    electors_count = len(state.voters) - len(stalled)
-    has_working_link = len(active - stalled) > 1
-    if not has_working_link:
-        electors_count -= 1
-    if electors_count < majority(len(state.voters)):
-        active |= stalled  # no successor can be elected, so the stalled voters count as active
+    active = _take_active_voters(state)
+    stalled = stalled_disks.take_stalled_peers(state.observations, state.progress)
+    active |= stalled_disks.find_excused_voters(state.id, state.voters, active, stalled)
     # A leader that is no longer a voter steps down too. It stayed on only to tell the others that
     # this configuration change is committed.
     if len(active) < majority(len(state.voters)) or not state.is_voter:
@@ -94,6 +86,17 @@ def _check_quorum(state: State) -> None:
         if state.is_append_due:
             replication.flush(state)
         state.become_follower(state.term, 0)
+
+
+def _take_active_voters(state: State) -> set[int]:
+    """Return this member and the voters that have responded since the last call, and start over."""
+    active: set[int] = set()
+    for member_id, progress in state.progress.items():
+        if member_id in state.voters and (member_id == state.id or progress.is_recent_active):
+            active.add(member_id)
+        retention.on_quorum_check(progress)
+        progress.is_recent_active = False
+    return active
 
 
 def may_campaign(state: State) -> bool:

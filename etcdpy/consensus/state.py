@@ -7,7 +7,7 @@ when the term or role changes.
 
 from collections import OrderedDict, deque
 from collections.abc import Callable, Collection, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import NamedTuple
 
 from etcdpy.base.errors import FatalError
@@ -31,6 +31,7 @@ from etcdpy.consensus.messages import (
     SoftState,
 )
 from etcdpy.consensus.progress import Inflights, Progress, ProgressState
+from etcdpy.consensus.stalled_disks import Observations
 from etcdpy.consensus.terms import TermStart
 
 # Read and forward IDs count up from a random number below this, so they stay well within 64 bits.
@@ -118,23 +119,6 @@ class Counters:
     messages_misdirected: int = 0
     # Messages from a second leader, and invalid ones from unknown peers.
     unknown_leaders_rejected: int = 0
-
-
-@dataclass(slots=True, eq=False, repr=False)
-class Observations:
-    """What `leadership_probe` has seen of the peers and the disk, even while the core is blocked.
-
-    Raft's safety depends on none of this. A leader is given as its term and ID, or as (0, 0).
-    """
-
-    announced_leader: tuple[int, int] = (0, 0)  # the newest one whose message has arrived
-    # The leader that has recently probed this member, if a quorum had confirmed it shortly before.
-    confirmed_leader: tuple[int, int] = (0, 0)
-    is_leader_stalled: bool = False  # as `confirmed_leader` has reported
-    # The peers that have reported a stalled disk since the last quorum check.
-    stalled_peers: set[int] = field(default_factory=set)
-    # `State.ticks` at this member's last slow or stalled write. It stands still during a write.
-    slow_write_tick: int | None = None
 
 
 class State:
