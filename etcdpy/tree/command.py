@@ -32,7 +32,7 @@ class Command(NamedTuple):
     `path` is the full internal path (`/1/foo`). An `expiration_ns` of None means permanent. A
     `prev_value` of None and a `prev_index` of 0 mean "not given". `is_unique` makes CREATE add an
     in-order key under `path`. SYNC removes at most `limit` nodes that have expired at `now_ns`.
-    With `is_refresh`, which needs feature level 9, it spares renewed nodes (see `outages`).
+    A SYNC stores `spares_renewed` in the field `is_refresh`.
 
     This is a NamedTuple rather than a dataclass because one is created for every write, and msgpack
     packs it directly as an array.
@@ -50,6 +50,11 @@ class Command(NamedTuple):
     prev_value: bytes | None = None
     prev_index: int = 0
     limit: int = 0
+
+    @property
+    def spares_renewed(self) -> bool:
+        """Whether this SYNC spares renewed nodes (see `outages`), which needs feature level 9."""
+        return self.is_refresh
 
 
 # Idle packers, because creating one costs more than packing a command. Each call takes its own,

@@ -10,7 +10,7 @@ from sortedcontainers import SortedList
 
 from etcdpy.tree.event import Event
 from etcdpy.tree.node import Node
-from etcdpy.tree.outages import Outages
+from etcdpy.tree.outages import NOT_SPARING, Outages
 
 
 class Expiry:
@@ -21,7 +21,8 @@ class Expiry:
     def __init__(self, entries: Iterable[tuple[int, bytes]] = ()) -> None:
         self._order = SortedList(entries)  # (due_ns, path), ascending
         self.outages = Outages()
-        # A running capture's journal. It needs the postponed nodes too, which have no real event.
+        # While a snapshot is being taken, this is the same list as `Tree.journal`. Only a snapshot
+        # sets it, because no other reader needs the postponed nodes, which have no real event.
         self.journal: list[Event] | None = None
 
     def __len__(self) -> int:
@@ -31,20 +32,21 @@ class Expiry:
         """Remove the entry of a node that has a TTL."""
         self._order.remove((node.due_ns, path))
 
-    def move(self, node: Node, path: bytes, expiration_ns: int | None, renewed_ns: int) -> None:
-        """Change a node's expiration. None means that it is permanent.
+    def move(
+        self, node: Node, path: bytes, expiration_ns: int | None, now_ns: int, *, keeps_value: bool
+    ) -> None:
+        """Change a node's expiration in a write at `now_ns`. None means that it is permanent.
 
-        `renewed_ns` is the time of the write if it keeps the value, and otherwise 0.
+        The write renews the node if it keeps the value, and replaces a TTL with one that ends in
+        the future. Only a renewed node is spared after an outage.
         """
         renewal = None
         if node.expiration_ns is not None:
             self.remove(node, path)
-            if (
-                expiration_ns is not None
-                and 0 < renewed_ns < expiration_ns
-                and self.outages.synced_ns  # 0 while no key is spared
-            ):
-                renewal = (expiration_ns, renewed_ns)
+            if expiration_ns is not None:
+                is_renewed = keeps_value and 0 < now_ns < expiration_ns
+                if is_renewed and self.outages.synced_ns != NOT_SPARING:
+                    renewal = (expiration_ns, now_ns)
         node.expiration_ns = expiration_ns
         node.renewal = renewal
         if expiration_ns is not None:

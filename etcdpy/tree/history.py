@@ -40,6 +40,8 @@ INDEXING_COUNT_MAX: Final = 200
 class History:
     """A ring buffer of events in ascending index order, with no gaps.
 
+    An event that leaves the buffer, unless it is a refresh, leaves its index in `marks` for its
+    path and each ancestor. A later watch can thus tell whether it may have missed that event.
     `marks` covers the events from `first_marked` up to the oldest one here. `first_marked` is 0
     until an event leaves, because nothing is known of the time before a restore or an upgrade.
 
@@ -106,7 +108,8 @@ class History:
         while self._large_bytes > LARGE_BYTES_MAX and self._large:
             index = next(iter(self._large))
             self._large_bytes -= self._large.pop(index)
-            self._drop_values(index - event.index - 1)
+            newer_count = event.index - index  # `event` is the newest, and indexes have no gaps
+            self._drop_values(-1 - newer_count)
         self._large[event.index] = size
 
     def _drop_values(self, position: int) -> None:
@@ -132,7 +135,11 @@ class History:
         return events[first:]
 
     def add_to_checksum(self, event: Event, checksum: int) -> int:
-        """Continue a CRC-32 with the key and value of an event that this member has applied."""
+        """Continue a CRC-32 with the key and value of an event that this member has applied.
+
+        Members compare these checksums to detect that their trees have diverged. They may differ in
+        which large values they have dropped, so a dropped value must give the same result.
+        """
         dropped = self._checksums.get(event.index)
         if dropped is None:
             return int(crc32(_checked_bytes(event.node), checksum))
@@ -145,12 +152,13 @@ class History:
         `index` is the store index, and `node` is what the tree has at `path`.
         """
         if since > index - len(self._events):
-            return True
+            return True  # every event from `since` on is still here
         if node is not None and node.children is None and node.modified_index == since - 1:
             return True  # the client has seen this very version, so no restore has undone it
         if not 0 < self.first_marked <= since:
-            return False
-        # A file's own index shows that it is unchanged, even if its mark was folded into a floor.
+            return False  # the marks do not reach back to `since`, and a restore may lie in between
+        # No restore has happened from `since` on, so a file with an older index is unchanged. The
+        # marks may not show that: to save memory, a wide directory's paths may share one index.
         is_unchanged = node is not None and node.children is None and node.modified_index < since
         return is_unchanged or self.marks.last_index(path) < since
 
@@ -192,7 +200,9 @@ class History:
     def replay(self, watcher: Watcher, index: int, node: Node | None) -> bool:
         """Give a watcher its next past events, and return whether it must now wait for live ones.
 
-        A watcher that is no stream gets at most one. See `covers` for the other arguments.
+        A watcher that is no stream gets at most one, and is then finished. For a stream, False
+        means that it is still behind: take its events, and call this again. See `covers` for the
+        other arguments.
         Raises: EtcdError EVENT_INDEX_CLEARED if its next event may be lost.
         """
         path = watcher.path
@@ -210,10 +220,13 @@ class History:
         for event in islice(self._events, first - oldest, None):
             if event.is_refresh or not _matches(event, path, prefix, is_stream=is_stream):
                 continue
-            if not is_whole(event) and not watcher.pending_count:
+            is_value_lost = not is_whole(event)
+            # If earlier events are pending, the client gets them first, and the next call raises.
+            if is_value_lost and not watcher.pending_count:
                 raise _cleared(event.index + 1, since, index)
-            if not is_whole(event) or size >= STEP_BYTES_MAX or not watcher.add(event):
-                watcher.since = event.index
+            is_step_full = size >= STEP_BYTES_MAX
+            if is_value_lost or is_step_full or not watcher.add(event):
+                watcher.since = event.index  # the next call continues with this event
                 return False
             if not is_stream:
                 return False

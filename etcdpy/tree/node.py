@@ -22,8 +22,12 @@ class Node:
     """A file or a directory. It is a file if and only if `children` is None.
 
     `children` maps each name to its node. A directory's `value` is empty. `expiration_ns` is Unix
-    time, or None for a permanent node. If the last write has only renewed the TTL, `renewal` has
-    the time at which the node is due, and the time up to which that includes `outages`.
+    time, or None for a permanent node.
+
+    A node whose last write only renewed its TTL may be spared after an outage (see `outages`). Its
+    `renewal` is then the pair (`due_ns`, `counted_ns`), and otherwise None. `due_ns` is the
+    expiration plus the delay that outages have added. `counted_ns` is the time of that write, or
+    later the end of the last outage that was added, so that no outage counts twice.
     """
 
     __slots__ = ("children", "created_index", "expiration_ns", "modified_index", "renewal", "value")
@@ -77,6 +81,7 @@ def view(node: Node, path: bytes, now_ns: int) -> NodeView:
     if ttl < 1 and node.renewal is not None:
         due_ns, _ = node.renewal
         # A renewed node can outlast an outage, and SkyDNS would read a negative TTL as unsigned.
+        # This rule is for renewed nodes only, but also holds in events. `as_read` is for reads.
         if ttl < 0 or due_ns != expiration_ns:
             ttl = 1
     value = None if is_dir else node.value
@@ -88,7 +93,8 @@ def view(node: Node, path: bytes, now_ns: int) -> NodeView:
 def as_read(shown: NodeView) -> NodeView:
     """Return a view as a read shows it: a node that has not been removed yet has a second left.
 
-    SkyDNS takes a missing `ttl` for an hour, and reads a negative one as unsigned.
+    SkyDNS takes a missing `ttl` for an hour, and reads a negative one as unsigned. Unlike the rule
+    in `view`, this one covers every node with a TTL, and does not apply to the events of writes.
     """
     if shown.expiration_ns is not None and shown.ttl_s < 1:
         return shown._replace(ttl_s=1)

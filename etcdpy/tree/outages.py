@@ -17,6 +17,8 @@ GAP_NS_MIN: Final = 3 * NS_PER_S // 2
 GRACE_NS_MAX: Final = 30 * NS_PER_S
 #: After its expiration, a key lasts for at most this long, including outages.
 OVERDUE_NS_MAX: Final = 300 * NS_PER_S
+#: Stands for the time of a SYNC that spares no key. No outage is recorded until one does again.
+NOT_SPARING: Final = 0
 _GAPS_MAX: Final = 64
 
 
@@ -30,7 +32,7 @@ class Outages:
         self.gaps = list(gaps)
 
     def note(self, now_ns: int) -> None:
-        """Record the time of a SYNC, or 0 for one that spares no key."""
+        """Record the time of a SYNC, or `NOT_SPARING` for one that spares no key."""
         if 0 < self.synced_ns - now_ns <= OVERDUE_NS_MAX:
             return  # a stalled leader has forwarded it to its successor, long after proposing it
         start_ns = self.synced_ns

@@ -46,6 +46,7 @@ from etcdpy.tree.node import (
     view,
 )
 from etcdpy.tree.old_values import OldValues
+from etcdpy.tree.outages import NOT_SPARING
 from etcdpy.tree.paths import CLUSTER_ROOT, KEYS_ROOT, ROOT, below
 from etcdpy.tree.removal import clean_up_subtree
 from etcdpy.tree.stats import Stats
@@ -89,7 +90,9 @@ class Tree:
         self.stats = Stats()
         self.old_values = OldValues()  # for open listings
         self.usage = TreeSize(self.old_values)
-        self.journal: list[Event] | None = None  # the events since a running capture began
+        # While a snapshot is being taken (`snapshot_content.Capture`), or a backup is searched for
+        # changes, each event is also appended to this list.
+        self.journal: list[Event] | None = None
 
     # Reading
 
@@ -161,7 +164,7 @@ class Tree:
             raise EtcdError(KEY_EXISTS, path, self.index)
         if node.children is None:
             self.stats.create_fail += 1
-            self.stats.sets_fail += 1
+            self.stats.sets_fail += 1  # as in etcd, this error counts twice
             raise unreachable(node, depth, names, self.index)
         self.stats.create_success += 1
         index = self.index + 1
@@ -179,13 +182,13 @@ class Tree:
         """
         path = command.path
         if path in READ_ONLY:
-            self.stats.update_success += 1
+            self.stats.update_success += 1  # as in etcd, this error counts as a success
             raise EtcdError(ROOT_READ_ONLY, ROOT, self.index)
         node, depth, names = descend(self.root, path)
         if depth != len(names):
             self.stats.update_fail += 1
             raise unreachable(node, depth, names, self.index)
-        self.stats.update_success += 1
+        self.stats.update_success += 1  # as in etcd, even if the next check fails
         if node.children is not None and command.value:
             raise EtcdError(NOT_A_FILE, path, self.index)
         return self._rewrite(UPDATE, node, command)
@@ -198,7 +201,7 @@ class Tree:
         """
         path = command.path
         if path in READ_ONLY:
-            self.stats.compare_and_swap_success += 1
+            self.stats.compare_and_swap_success += 1  # as in etcd, this error counts as a success
             raise EtcdError(ROOT_READ_ONLY, ROOT, self.index)
         node, depth, names = descend(self.root, path)
         error: EtcdError | None = None
@@ -222,7 +225,7 @@ class Tree:
         """
         path = command.path
         if path in READ_ONLY:
-            self.stats.delete_success += 1
+            self.stats.delete_success += 1  # as in etcd, this error counts as a success
             raise EtcdError(ROOT_READ_ONLY, ROOT, self.index)
         node, depth, names = descend(self.root, path)
         error: EtcdError | None = None
@@ -250,7 +253,7 @@ class Tree:
         if depth != len(names):
             self.stats.compare_and_delete_fail += 1
             raise unreachable(node, depth, names, self.index)
-        self.stats.compare_and_delete_success += 1
+        self.stats.compare_and_delete_success += 1  # as in etcd, even if a check below fails
         if node.children is not None:
             raise EtcdError(NOT_A_FILE, path, self.index)
         if difference := find_difference(node, command.prev_value, command.prev_index):
@@ -267,12 +270,13 @@ class Tree:
     def expire(self, now_ns: int, limit: int, spares_renewed: bool = False) -> list[Event]:
         """Remove at most `limit` nodes that are due at `now_ns`, the earliest first.
 
-        A directory is removed with all its contents, as one event.
+        A directory is removed with all its contents, as one event. With `spares_renewed`, an outage
+        postpones the expiry of the nodes whose TTL was renewed (see `outages`).
         """
         events: list[Event] = []
         expiry = self.expiry
         postponed_count = 0
-        expiry.outages.note(now_ns if spares_renewed else 0)
+        expiry.outages.note(now_ns if spares_renewed else NOT_SPARING)
         while len(events) < limit and postponed_count < _POSTPONED_COUNT_MAX:
             path = expiry.pop_due(now_ns)
             if path is None:
@@ -283,7 +287,9 @@ class Tree:
             if expiry.postpone(node, path):
                 postponed_count += 1
                 if expiry.journal is not None:
-                    # Only a running capture sees this event, so that it records the new renewal.
+                    # A snapshot in progress may already hold the node's old `renewal`. This
+                    # stand-in event makes it write the node again. It takes no store index, and
+                    # reaches neither the history nor a watcher.
                     shown = view(node, path, now_ns)
                     expiry.journal.append(Event(UPDATE, shown, None, 0, is_refresh=True))
             else:
@@ -341,8 +347,8 @@ class Tree:
         if expiration_ns is not None and expiration_ns < EXPIRATION_NS_MIN:
             expiration_ns = None
         if expiration_ns is not None or node.expiration_ns is not None:
-            is_same = not is_dir and value == node.value
-            self.expiry.move(node, path, expiration_ns, command.now_ns if is_same else 0)
+            keeps_value = not is_dir and value == node.value
+            self.expiry.move(node, path, expiration_ns, command.now_ns, keeps_value=keeps_value)
         node.created_index = node.modified_index = index
         shown_value = None if is_dir else value
         if is_dir:
@@ -368,8 +374,8 @@ class Tree:
         is_refresh = command.is_refresh
         index = self.index + 1
         self.index = index
-        is_same = is_refresh or value == node.value
-        self.expiry.move(node, path, command.expiration_ns or None, now_ns if is_same else 0)
+        keeps_value = is_refresh or value == node.value
+        self.expiry.move(node, path, command.expiration_ns or None, now_ns, keeps_value=keeps_value)
         if node.children is None:
             node.modified_index = index
             if not is_refresh:
@@ -401,11 +407,14 @@ class Tree:
         self.index = index
         shown = NodeView(path, None, prev.is_dir, None, 0, index, node.created_index)
         event = Event(action, shown, prev, index)
-        if node.children and (self.hub.count or self.expiry):
+        # If the tree has no watcher and no TTL, the descendants leave nothing to clean up.
+        if node.children and (self.hub.count or self.has_expiring):
             clean_up_subtree(node, event, self.expiry, self.hub)
         if names[0] == KEYS_NAME:
             self.usage.remove(names[-1], node, index)  # must be last: it may free the children
         if self.hub.count:
+            # `_publish` notifies the watchers of this path again. As in etcd, a stream on it thus
+            # gets the event twice (spec/v2/watch.md section 3).
             self.hub.notify_removed(path, event)
         return self._publish(event, node)
 
@@ -430,7 +439,7 @@ APPLY: dict[int, Callable[[Tree, Command], Outcome]] = {
     CommandKind.COMPARE_AND_SWAP: Tree.compare_and_swap,
     CommandKind.DELETE: Tree.delete,
     CommandKind.COMPARE_AND_DELETE: Tree.compare_and_delete,
-    CommandKind.SYNC: lambda tree, sync: tree.expire(sync.now_ns, sync.limit, sync.is_refresh),
+    CommandKind.SYNC: lambda tree, sync: tree.expire(sync.now_ns, sync.limit, sync.spares_renewed),
 }
 
 

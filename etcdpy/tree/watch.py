@@ -28,8 +28,11 @@ class Watcher:
     `since` is the lowest index that it receives, and `start_index` the store index at its creation.
     `is_registered` is true while more events may arrive. A stream is unregistered when its buffer
     of `PENDING_MAX` events overflows. Once those events are taken, `Tree.resume` continues it.
-    `owner` is for the caller's use. The caller sets `is_late` while it puts off taking the events.
-    That doubles the buffer, because the next command alone may fill it.
+    `owner` is for the caller's use.
+
+    When a command concerns many watchers, the server wakes their owners in time slices, and sets
+    `is_late` on those that wait. Such a watcher may hold almost `PENDING_MAX` events when the next
+    command adds as many again. Its buffer is doubled, so that our own delay does not overflow it.
     """
 
     __slots__ = (
@@ -162,10 +165,12 @@ class WatchHub:
         """
         by_path = self._by_path
         key = event.node.key
-        hidden = key.rfind(b"/_")  # watchers on ancestors up to this offset do not see the key
-        if hidden < 0 and b"/" in by_path:
+        # A component that begins with "_" hides the key from the ancestors above that component.
+        # The search therefore starts at the last such component: for /1/_a/b/_c/d, at /1/_a/b/_c.
+        last_hidden_start = key.rfind(b"/_")  # -1 if there is none
+        if last_hidden_start < 0 and b"/" in by_path:
             self._deliver(by_path[b"/"], event, is_everyone=False)
-        ancestor_end = key.find(b"/", max(hidden, 0) + 1)
+        ancestor_end = key.find(b"/", max(last_hidden_start, 0) + 1)
         while ancestor_end > 0:
             watchers = by_path.get(key[:ancestor_end])
             if watchers is not None:

@@ -6,7 +6,7 @@ from etcdpy.tree.node import Node
 
 def test_the_earliest_is_due_first_and_the_path_decides_a_tie() -> None:
     expiry = Expiry([(5, b"/b"), (5, b"/a/x"), (7, b"/0")])
-    expiry.move(Node(b"", None, 1), b"/a", 5, 0)
+    expiry.move(Node(b"", None, 1), b"/a", 5, 0, keeps_value=False)
     order = []
     while (path := expiry.pop_due(7)) is not None:
         order.append(path)
