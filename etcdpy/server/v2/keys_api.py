@@ -81,7 +81,7 @@ class Dispatcher:
             exchange.abort()
 
     def _run(self, plan: Plan | None, exchange: Exchange) -> None:
-        if plan is None:
+        if plan is None:  # a GET without parameters, which `KeysApi.serve` does not parse
             self._reads.read_value(exchange, exchange.path[_PREFIX_SIZE:])
         elif isinstance(plan, WritePlan):
             Write(self._responses, plan, exchange).admit()
@@ -115,7 +115,8 @@ class KeysApi:
     def serve(self, exchange: Exchange, *, is_json_safe: bool = False) -> None:
         """Handle a request, responding immediately or once its result is available.
 
-        `is_json_safe` is true if the path is under `/v2/keys`, and needs no JSON escaping.
+        With `is_json_safe`, the router promises two things: the path is under `/v2/keys`, not
+        `/v2/raw`, and it needs no JSON escaping. Without it, the path may be of either kind.
         """
         head = exchange.head
         path = exchange.path
@@ -136,7 +137,7 @@ class KeysApi:
         try:
             request = Request(method, path, query, content_type, form)
             now_ns = self._backend.now_ns()
-            if is_json_safe:
+            if is_json_safe:  # the path is not under `/v2/raw`, so `_parse` need not test that
                 plan = plans.parse(request, now_ns)
             else:
                 plan = _parse(request, exchange, now_ns)
@@ -175,10 +176,15 @@ class KeysApi:
         head = exchange.head
         request = Request(head.method, exchange.path, exchange.query, head.fields.content_type)
         try:
-            if plans.needs_body(request) or head.fields.body_size == len(EMPTY_OBJECT):
+            # A PUT with `prevExist=false` may have the body `{}` in place of a form. `params.parse`
+            # can recognize that body only if it has been read.
+            may_be_empty_object = head.fields.body_size == len(EMPTY_OBJECT)
+            if plans.needs_body(request) or may_be_empty_object:
                 request.body = await exchange.read_whole(BODY_BYTES_MAX, plans.FORM_TOO_LARGE)
                 exchange.data = request.body  # a chunked request does not declare its size
             else:
+                # A chunked body may turn out to be empty. With a limit of 0, `read_body` returns
+                # only the first part of the body, or no bytes if it has none.
                 has_body = head.fields.body_size != CHUNKED or bool(await exchange.read_body(0))
                 request.has_unread_body = has_body
         except BodyError as body_error:  # mypyc allows one type per name in a coroutine

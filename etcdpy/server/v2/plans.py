@@ -63,8 +63,10 @@ class WritePlan:
 class ReadPlan(NamedTuple):
     """A read of the local tree. A quorum read first waits for `linearized`.
 
-    With `after`, it then waits for a change after that index. If `after` is 0, there is nothing to
-    wait for: the client has no index yet, or the wait has ended.
+    `after` is None if the request has no such parameter. If it is an index, the read then waits for
+    a change after that index. If it is 0, there is nothing to wait for: the client has no index
+    yet, or `waiting` has set it to 0 because the wait is over. Both get the present state, and
+    unlike with None, a listing's body may be shared with other clients.
     """
 
     path: bytes
@@ -103,7 +105,9 @@ def parse(request: Request, now_ns: int) -> Plan:
     method = request.method
     path = KEYS_ROOT + request.path[_PREFIX_SIZE:].rstrip(b"/")
     if parsed.after is not None:
-        return ReadPlan(path, parsed.is_recursive, parsed.is_sorted, True, parsed.after)
+        return ReadPlan(
+            path, parsed.is_recursive, parsed.is_sorted, is_quorum=True, after=parsed.after
+        )
     if method == "GET":
         if parsed.is_wait and not parsed.is_quorum:
             return WatchPlan(
@@ -114,7 +118,11 @@ def parse(request: Request, now_ns: int) -> Plan:
         return ReadPlan(path, parsed.is_recursive, parsed.is_sorted)
     command = command_of(method, path, parsed, now_ns)
     return WritePlan(
-        command, parsed.is_value_hidden, parsed.is_recursive, False, parsed.needs_directory
+        command,
+        parsed.is_value_hidden,
+        parsed.is_recursive,
+        False,  # is_raw; keywords would slow down every write
+        parsed.needs_directory,
     )
 
 
@@ -221,6 +229,8 @@ class KeysRenderer:
 
         `date` is a Date header line. This is five times as fast as the general path.
         """
+        # Both values are immutable, so the same objects always give the same text. A `RaftStatus`
+        # that changed in place would leave stale headers here.
         if raft is not self._raft or date is not self._date:
             self._raft = raft
             self._date = date

@@ -112,6 +112,8 @@ class Waits:
         except EtcdError as error:
             self._responses.fail(error, exchange, QUORUM_GET)
             return
+        # The new object makes itself the watcher's owner and the exchange's responder. They keep it
+        # alive and call it, so no reference is needed here.
         ChangeWait(plan, watcher, exchange, self._responses, self._resume)
 
 

@@ -69,12 +69,14 @@ class Backlog:
         """Count a stream's new pending events. Without room, it must get them from the history."""
         held = self._events.get(watcher, [])
         events = watcher.peek(len(held))
+        # A value that is already held needs no room, so only counting shows whether they fit.
         self._count(events, 1)
         if self._size_bytes > BACKLOG_BYTES_MAX:
             self._make_room(watcher, held + events)
         if self._size_bytes <= BACKLOG_BYTES_MAX:
             self._events[watcher] = held + events
             return
+        # They do not fit. The stream drops them and gets no live events until it has caught up.
         self._count(events, -1)
         self._tree.unwatch(watcher)
         watcher.give_back(len(held))
@@ -210,7 +212,11 @@ class WatchFeed:
     # Called by the member
 
     def wake(self) -> None:
-        """Send the next pending events, unless the client is not reading."""
+        """Send the next pending events, unless the client is not reading.
+
+        If a stream still has pending events afterwards, they count in the backlog. If it has those,
+        or has to continue from the history, it also waits for its turn in the replay queue.
+        """
         watcher = self.watcher
         if self._exchange.is_done:
             return
@@ -220,6 +226,8 @@ class WatchFeed:
                 if self._has_backlog:
                     self._replays.backlog.release(watcher, len(events))
                 self._send(events)
+        # `_send` may have ended the watch, which clears `owner`, or have paused it by filling the
+        # connection's buffer. Both are therefore tested after it.
         if not watcher.is_stream or watcher.owner is None:
             return
         self._has_backlog = watcher.pending_count > 0
@@ -237,7 +245,9 @@ class WatchFeed:
         try:
             if not (watcher.pending_count or watcher.is_registered):
                 tree.resume(watcher)
-        except EtcdError:  # the client's next watch gets this error
+        except EtcdError:
+            # The history has lost the next event, but the status is already sent. The response ends
+            # in the same way as after a half-close, and the client's next watch gets the error.
             self.on_half_close()
         else:
             self.wake()
@@ -273,6 +283,7 @@ class WatchFeed:
             self._end(line)
 
     def _end(self, line: bytes) -> None:
+        """End a long poll with its event. The watch needs the same clean-up as on a disconnect."""
         self.on_disconnect()
         self._exchange.end(line)
         self._count(line)
@@ -337,7 +348,8 @@ def turn_away(exchange: Exchange, response: wire.Response) -> None:
     """
     loop = exchange.connection.server.loop
     is_nginx = is_default_nginx(exchange.head)
-    if exchange.framing.is_http10 and not is_nginx:  # or HTTP/2: there are no chunks
+    has_chunks = not exchange.framing.is_http10  # HTTP/2 has none either, and sets the same flag
+    if not has_chunks and not is_nginx:
         loop.call_later(TURN_AWAY_S, exchange.respond, response)
         return
     exchange.audit(response.status, response.body)

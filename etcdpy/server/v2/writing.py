@@ -38,6 +38,9 @@ class Write:
         plan = self._plan
         exchange = self._exchange
         if plan.needs_directory:
+            # This update has a TTL and a body, but no `value` field. A directory needs none, but a
+            # file would be emptied by mistake. The parser cannot tell which one the key is, so this
+            # member's tree decides before the write is proposed.
             node = responses.backend.tree.find_node(plan.command.path)
             if node is not None and node.children is None:
                 responses.reject(EtcdError(INVALID_FORM, NO_VALUE), exchange)
@@ -45,6 +48,8 @@ class Write:
         responses.traffic.received[exchange.head.method] += 1
         queue = responses.backend.writes
         if queue.refusal:
+            # This member cannot write, and `refusal` says why, for example that its disk is full.
+            # The response makes the client try another member.
             responses.fail_over(exchange, exchange.head.method)
         elif queue.has_room_for(plan.command):
             self.start()
