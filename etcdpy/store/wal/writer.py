@@ -192,7 +192,10 @@ class Wal:
         violation = LogEnd(index, term, self.end.hard_state).find_violation(hard_state, ())
         _, _, old_commit = self.end.hard_state
         _, _, new_commit = hard_state
-        if violation or index <= old_commit or new_commit != index:
+        is_past_commit = index > old_commit  # or the restart could drop committed entries
+        commits_snapshot = new_commit == index  # a snapshot is committed, and no entry follows it
+        if violation or not is_past_commit or not commits_snapshot:
+            # If either condition on the commit index fails, the error names the one on disk.
             reason = violation or f"entry {old_commit} is committed"
             raise FatalError(
                 f"will not restart the log in {self.directory} after entry {index}: {reason}"
@@ -211,7 +214,10 @@ class Wal:
         self._raise_if_failed()
         removed: list[str] = []
         while 0 < segments_max < len(self.segments):
-            if self.segments[1].header.last_index > snapshot_index:
+            # A header describes the log before its segment, so the second one shows where the
+            # oldest segment ends.
+            oldest_last_index = self.segments[1].header.last_index
+            if oldest_last_index > snapshot_index:
                 break
             path = self.segments[0].path
             try:
@@ -231,6 +237,7 @@ class Wal:
 
     def rotate_soon(self) -> None:
         """Make the next write begin a new segment. Any thread may call this."""
+        # Every segment has reached a limit of 0. `_switch_to_segment` restores the usual limit.
         self._rotation_bytes = 0
 
     def close(self) -> None:
