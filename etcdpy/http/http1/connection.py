@@ -65,10 +65,14 @@ class Connection(Channel):
         self.transport: asyncio.Transport | None = None
         self.may_be_http2 = False  # on a port for both protocols, until the first bytes arrive
         self._exchange: Exchange | None = None
-        self._timer: asyncio.TimerHandle | None = None  # head, body or linger timeout
+        # A connection waits for the rest of a head, for more of a body, or to close, but never for
+        # two of these at once. One timer therefore serves all three.
+        self._timer: asyncio.TimerHandle | None = None
         self._send_timeout: SendTimeout | None = None  # created on the first `pause_writing`
         self._authorization = b""  # of the latest request; it identifies the client
-        self._is_processing = False  # `_process_events` is running, or waits for its turn
+        # Input processing is idle (neither flag), running (only `_is_processing`), or queued for a
+        # turn in the read budget (both). `process_input` starts it only when it is idle.
+        self._is_processing = False
         self._is_turn_due = False
         self._is_reading_paused = False
         self._is_draining = False  # close after the current response
@@ -85,7 +89,11 @@ class Connection(Channel):
         return self.transport
 
     def has_input_ended(self) -> bool:
-        """Return whether the client, or the client of a v2 proxy, has closed its sending side."""
+        """Return whether the client, or the client of a v2 proxy, has closed its sending side.
+
+        The proxy cannot half-close a TLS connection, so it sends the bytes `CLIENT_EOF` after the
+        request instead.
+        """
         return self.is_half_closed or self._receiver.has_unread_suffix(wire.CLIENT_EOF)
 
     # Called by exchanges
@@ -226,7 +234,7 @@ class Connection(Channel):
         self._received_s = budget.clock()
         if self._received_s - before_s > tcp_options.RESET_WAIT_S and self._is_abandoned(data):
             # The client has given up on this write, which could undo those that it has made since.
-            self.abort()
+            self.abort()  # this sets `_is_closing`, so the data is discarded
         if not self._is_closing:
             self._receiver.feed(data)
             if self._received_s < budget.until_s or budget.renew():
@@ -247,9 +255,11 @@ class Connection(Channel):
         self.is_half_closed = True
         if self._exchange is not None and self._exchange.responder is not None:
             self._exchange.responder.on_half_close()
-        if self.info.is_tls and self._is_turn_due:  # the transport will not wait for the turn
+        if self.info.is_tls and self._is_turn_due:
+            # A TLS transport closes when this method returns, so the input cannot wait for its
+            # turn. That turn stays in the queue, and only calls `process_input` once more.
             self._take_turn()
-        self.process_input()
+        self.process_input()  # handles the EOF, unless a queued turn is going to
         if self.transport is None or self.transport.is_closing():
             return False
         # A TLS transport closes both directions, whatever this returns.
@@ -285,6 +295,8 @@ class Connection(Channel):
         if self._send_timeout is not None:
             self._send_timeout.stop()
         if self._is_closing:
+            # `_close` has set the high-water mark to 0, so this call means that the buffer is
+            # empty. The kernel now has the whole response.
             self._arm_reset(False)
             self._linger()
         elif self._exchange is None:
@@ -301,11 +313,13 @@ class Connection(Channel):
         receiver = self._receiver
         self._is_processing = True
         self._process_events(receiver)
-        self._is_processing = self._is_turn_due
+        self._is_processing = self._is_turn_due  # idle again, unless a turn was queued meanwhile
         if self._is_closing:
             return
         exchange = self._exchange
         has_body = exchange is not None and exchange.body is not None
+        # After most requests none of these holds, and both updates would do nothing. The test only
+        # saves their calls (see `tests.budgets`).
         if has_body or self._timer is not None or not receiver.is_idle or self._is_reading_paused:
             self._update_timeout()
             self._update_reading()
@@ -345,14 +359,16 @@ class Connection(Channel):
         framing = wire.DEFAULT_FRAMING
         if head.method == "HEAD" or head.is_http10 or not fields.is_keep_alive:
             framing = Framing(head.method == "HEAD", head.is_http10, fields.is_keep_alive)
-        data: bytes | None = b""
-        body = None
+        data = b""  # a short body that has arrived in full
+        body = None  # any other body
         if fields.body_size:
             is_short = fields.body_size <= _SHORT_BYTES_MAX and not fields.has_expectation
-            data = self._receiver.take_whole_body() if is_short else None
-            if data is None:
+            whole_body = self._receiver.take_whole_body() if is_short else None
+            if whole_body is None:
                 body = self._begin_body(head)
-        exchange = Exchange(self, head, framing, data or b"", body)
+            else:
+                data = whole_body
+        exchange = Exchange(self, head, framing, data, body)
         self._exchange = exchange
         server.serving_count += 1
         if fields.has_expectation and not _is_supported(fields.headers.get("Expect", "")):
