@@ -71,9 +71,9 @@ class Ready:
         if must_persist:
             self.entries = state.log.unstable[:]
             hard_state = state.hard_state
-            if hard_state != state.persisted_hard_state or state.is_sync_due:
+            if hard_state != state.persisted_hard_state or state.disk_test.is_due:
                 self.hard_state = hard_state
-                state.is_sync_due = False
+                state.disk_test.is_due = False
         self.snapshot = state.log.pending_snapshot  # to install, replacing the whole log
         self.messages = state.messages
         self.messages_after_persist = state.messages_after_persist
@@ -314,7 +314,7 @@ class Raft:
         if state.log.unstable or state.log.pending_snapshot is not None:
             return True
         on_disk = state.persisted_hard_state
-        if state.term != on_disk.term or state.vote != on_disk.vote or state.is_sync_due:
+        if state.term != on_disk.term or state.vote != on_disk.vote or state.disk_test.is_due:
             return True
         return state.commit_due > on_disk.commit
 

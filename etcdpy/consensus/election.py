@@ -30,7 +30,6 @@ from etcdpy.consensus.state import State
 # A member whose apply is stuck waits this many more election timeouts, so that another one wins.
 # It must still campaign in the end, because it may be the only one whose log is long enough.
 _STUCK_TIMEOUTS = 3
-_SLOW_WRITE_TIMEOUTS = 4  # election timeouts for which a slow write counts as a test of the disk
 
 
 def timeout_ticks(state: State) -> int:
@@ -48,7 +47,8 @@ def tick(state: State) -> None:
         _tick_leader(state)
         return
     state.election_elapsed += 1
-    _test_disk_early(state)
+    is_following = state.leader_id != 0 and state.election_elapsed <= state.config.heartbeat_ticks
+    state.disk_test.test_early(state.ticks, is_following_voter=is_following and state.is_voter)
     if state.election_elapsed >= timeout_ticks(state):
         state.election_elapsed = 0
         state.draw_jitter()
@@ -132,49 +132,9 @@ def _become_pre_candidate(state: State) -> None:
     state.role = Role.PRE_CANDIDATE
     state.leader_id = 0
     state.votes.clear()
-    _test_disk(state)
+    state.disk_test.before_pre_vote(state.ticks)
     _request_votes(state, MessageKind.PRE_VOTE, state.term + 1)
     state.votes[state.id] = True  # a pre-vote is not binding, so it need not be persisted
-
-
-def _test_disk(state: State) -> None:
-    """Make a pre-vote against a stalled leader wait for a write, as the vote itself would.
-
-    The leader's stall leaves the other disks idle, so a member does not know if its own works. A
-    recent slow write counts instead. Waiting for another would delay the election, and split the
-    vote, because the members that wait together then campaign together.
-    """
-    if _is_leader_stalled(state) and not _has_slow_write(state, _SLOW_WRITE_TIMEOUTS):
-        state.is_sync_due = True
-
-
-def _test_disk_early(state: State) -> None:
-    """Write once per election timeout while a stalled leader still sends heartbeats.
-
-    A slow disk thus has a recent write for `_test_disk`. No write starts once the heartbeats have
-    stopped, because it would hold up the election timer.
-    """
-    config = state.config
-    is_following = state.leader_id != 0 and state.election_elapsed <= config.heartbeat_ticks
-    if not _is_leader_stalled(state):
-        state.disk_test_tick = state.ticks + config.election_ticks
-    elif is_following and state.is_voter and state.ticks >= state.disk_test_tick:
-        if not _has_slow_write(state, timeouts=1):
-            state.is_sync_due = True
-        state.disk_test_tick = state.ticks + config.election_ticks
-
-
-def _is_leader_stalled(state: State) -> bool:
-    _, leader_id = state.observations.confirmed_leader
-    return state.observations.is_leader_stalled and leader_id != 0
-
-
-def _has_slow_write(state: State, timeouts: int) -> bool:
-    """Return whether a slow write has ended within this many election timeouts."""
-    slow_tick = state.observations.slow_write_tick
-    if slow_tick is None:
-        return False
-    return state.ticks - slow_tick < timeouts * state.config.election_ticks
 
 
 def _become_candidate(state: State, *, is_transfer: bool = False) -> None:
@@ -215,7 +175,7 @@ def on_vote_request(state: State, message: Message) -> None:
     )
     is_granted = is_free and state.log.is_up_to_date(message.index, message.log_term)
     if is_granted and is_pre_vote:
-        _test_disk(state)
+        state.disk_test.before_pre_vote(state.ticks)
     elif is_granted:
         state.election_elapsed = 0
         state.vote = message.sender

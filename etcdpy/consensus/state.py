@@ -31,7 +31,7 @@ from etcdpy.consensus.messages import (
     SoftState,
 )
 from etcdpy.consensus.progress import Inflights, Progress, ProgressState
-from etcdpy.consensus.stalled_disks import Observations
+from etcdpy.consensus.stalled_disks import DiskTest, Observations
 from etcdpy.consensus.terms import TermStart
 
 # Read and forward IDs count up from a random number below this, so they stay well within 64 bits.
@@ -167,8 +167,7 @@ class State:
         self.apply_blocked_ticks: int | None = None
         self.log_room = LogRoom()
         self.observations = Observations()
-        self.is_sync_due = False  # the next Ready must write the hard state, even if unchanged
-        self.disk_test_tick = 0  # when a stalled leader's follower makes the next such write
+        self.disk_test = DiskTest(self.observations, self.config.election_ticks)
 
     def _init_term(self, hard_state: HardState) -> None:
         """Initialize the fields that belong to the current term and role."""
