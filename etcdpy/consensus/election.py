@@ -78,13 +78,11 @@ def _check_quorum(state: State) -> None:
     active = _take_active_voters(state)
     stalled = stalled_disks.take_stalled_peers(state.observations, state.progress)
     active |= stalled_disks.find_excused_voters(state.id, state.voters, active, stalled)
-    # A leader that is no longer a voter steps down too. It stayed on only to tell the others that
-    # this configuration change is committed.
-    if len(active) < majority(len(state.voters)) or not state.is_voter:
-        # Send the newest entries first. If no other member had them, this member would reject the
-        # vote request of a successor, which may need its vote.
-        if state.is_append_due:
-            replication.flush(state)
+    has_quorum = len(active) >= majority(len(state.voters))
+    # A leader that is no longer a voter has stayed on only to tell the others that this
+    # configuration change is committed.
+    if not has_quorum or not state.is_voter:
+        _send_before_stepping_down(state)
         state.become_follower(state.term, 0)
 
 
@@ -97,6 +95,16 @@ def _take_active_voters(state: State) -> set[int]:
         retention.on_quorum_check(progress)
         progress.is_recent_active = False
     return active
+
+
+def _send_before_stepping_down(state: State) -> None:
+    """Send the entries that this batch has appended.
+
+    If no other member had them, this member would reject the vote request of a successor, which may
+    need its vote.
+    """
+    if state.is_append_due:
+        replication.flush(state)
 
 
 def may_campaign(state: State) -> bool:
