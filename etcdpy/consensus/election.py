@@ -206,18 +206,24 @@ def on_vote_response(state: State, message: Message) -> None:
     if is_pre_vote and not message.is_rejected and message.term != state.term + 1:
         return  # granted for an earlier campaign
     is_granted = not message.is_rejected
-    if is_granted:
-        # A vote does not count if this log lacks an entry that the voter has committed. Such a
-        # candidate can win only after a disk was rolled back, and its victory would quarantine the
-        # voters, although they may be a working majority.
-        evidence = log_conflicts.find_missing_commit(state.log, message)
-        if evidence:
-            state.ignored_conflict = (message.sender, evidence)
-            is_granted = False
+    if is_granted and _note_missing_commit(state, message):
+        is_granted = False
     state.votes.setdefault(message.sender, is_granted)
     learn_commit(state, message)
     if state.role in (Role.PRE_CANDIDATE, Role.CANDIDATE):
         _count_votes(state)
+
+
+def _note_missing_commit(state: State, vote: Message) -> bool:
+    """Record and return whether this log lacks an entry that the voter has committed.
+
+    Such a vote does not count. If the candidate could win with it, a disk has been rolled back, and
+    the victory would quarantine the voters, although they may be a working majority.
+    """
+    evidence = log_conflicts.find_missing_commit(state.log, vote)
+    if evidence:
+        state.ignored_conflict = (vote.sender, evidence)
+    return bool(evidence)
 
 
 def learn_commit(state: State, message: Message) -> None:
