@@ -40,6 +40,19 @@ def quarantine_if(
     return True
 
 
+def quarantine_on_heartbeat(state: State, heartbeat: Message) -> bool:
+    """Compare the log with the last entry that this member has acknowledged to the leader.
+
+    Return whether to drop the heartbeat, as `quarantine_if` does.
+    """
+    log = state.log
+    if heartbeat.log_term:  # otherwise it names no entry
+        evidence = find_conflict(log, heartbeat.index, heartbeat.log_term, heartbeat.fingerprint)
+        if quarantine_if(state, heartbeat, evidence):
+            return True
+    return quarantine_if(state, heartbeat, find_lost_entries(log, heartbeat), is_rolled_back=True)
+
+
 def find_conflict(log: RaftLog, index: int, term: int, fingerprint: int) -> str:
     """Compare the log with a leader whose entry at `index` has this term and fingerprint."""
     return find_second_leader(log, term, fingerprint) or _find_committed_conflict(log, index, term)

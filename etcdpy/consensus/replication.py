@@ -369,22 +369,20 @@ def on_append(state: State, message: Message) -> None:
 
 def on_heartbeat(state: State, message: Message) -> None:
     """Reset the election timer, advance the commit index and respond to the leader."""
-    if not accept_leader(state, message):
+    if not accept_leader(state, message) or log_conflicts.quarantine_on_heartbeat(state, message):
         return
-    log = state.log
-    if message.log_term:
-        evidence = log_conflicts.find_conflict(
-            log, message.index, message.log_term, message.fingerprint
-        )
-        if log_conflicts.quarantine_if(state, message, evidence):
-            return
-    lost = log_conflicts.find_lost_entries(log, message)
-    if log_conflicts.quarantine_if(state, message, lost, is_rolled_back=True):
-        return
-    # An older release names no entry to compare, and a rolled-back log may have other ones there.
-    if message.log_term or log.find_term(message.commit) == state.term:
-        log.commit_to(message.commit)
+    if _is_commit_in_this_log(state, message):
+        state.log.commit_to(message.commit)
     posting.post_heartbeat_response(state, message)
+
+
+def _is_commit_in_this_log(state: State, heartbeat: Message) -> bool:
+    """Return whether this log is known to have the leader's entries up to the heartbeat's commit.
+
+    That holds once the entry that the heartbeat names has been compared. A leader of release 0.1
+    names none. After a rollback, this log may have other entries there, unless they have its term.
+    """
+    return heartbeat.log_term != 0 or state.log.find_term(heartbeat.commit) == state.term
 
 
 def on_snapshot(state: State, message: Message) -> None:
