@@ -237,27 +237,34 @@ def send_heartbeats(state: State) -> None:
 
 
 def on_heartbeat_response(state: State, message: Message) -> None:
-    """Mark a member as active, check for lost appends, and update the read round.
-
-    The heartbeat may have overtaken appends, so its response does not show that they were lost.
-    """
+    """Mark a member as active, send it what it lacks, and count it for the read round."""
     progress = state.progress.get(message.sender)
     if progress is None:
         return
     progress.is_recent_active = True
+    # The heartbeat may have overtaken the probe, so only a small probe is repeated on suspicion.
     if not _is_probe_large(state, progress):
         progress.is_probe_sent = False
     if progress.match < state.log.last_index:
-        # Send an append even if it is empty: if an earlier one was lost, the member rejects it.
-        # Once per tick is enough, however many read rounds there are.
-        is_new_tick = progress.checked_tick != state.ticks
-        progress.checked_tick = state.ticks
-        if not progress.is_paused:
-            is_check_due = is_new_tick or progress.state is not REPLICATE
-            _send_appends(state, message.sender, progress, send_if_empty=is_check_due)
-        elif is_new_tick and (progress.inflights.is_full or progress.is_probe_sent):
-            _send_empty_append(state, message.sender, progress)
+        _check_for_lost_appends(state, message.sender, progress)
     reads.acknowledge(state, message.sender, message.read_round)
+
+
+def _check_for_lost_appends(state: State, to: int, progress: Progress) -> None:
+    """Send a lagging member an append, even an empty one, which it rejects if an earlier is lost.
+
+    Each read round brings a heartbeat response, but one empty append per tick is enough.
+    """
+    is_new_tick = progress.checked_tick != state.ticks
+    progress.checked_tick = state.ticks
+    if not progress.is_paused:
+        is_probe_due = progress.state is not REPLICATE
+        _send_appends(state, to, progress, send_if_empty=is_new_tick or is_probe_due)
+        return
+    # If the appends in flight are lost, no response would ever end this kind of pause.
+    awaits_response = progress.inflights.is_full or progress.is_probe_sent
+    if is_new_tick and awaits_response:
+        _send_empty_append(state, to, progress)
 
 
 def _is_probe_large(state: State, progress: Progress) -> bool:
