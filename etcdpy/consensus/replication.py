@@ -192,14 +192,16 @@ def _acknowledge(state: State, progress: Progress, index: int) -> bool:
         return has_advanced or was_paused
     if progress.state is PROBE:
         if not has_advanced and progress.match != index:
-            return False
+            return False  # a late response to an earlier append
         if not has_advanced and progress.next == index + 1 and _is_probe_large(state, progress):
             # Only the empty append has arrived. Repeat the probe after the next heartbeat, and do
             # not send a whole window to a member that may have no room for it.
             progress.is_probe_sent = False
             return False
-    elif not has_advanced or progress.match + 1 < state.log.first_index:
-        return False
+    else:  # SNAPSHOT
+        can_follow_log = has_advanced and progress.match + 1 >= state.log.first_index
+        if not can_follow_log:
+            return False
     progress.become_replicate()
     return True
 
@@ -352,7 +354,7 @@ def on_append(state: State, message: Message) -> None:
     term = message.log_term
     entries = message.entries
     if index < log.commit:
-        # The committed entries have been compared, and may be compacted here.
+        # Skip the committed entries. They have just been compared, and may be compacted here.
         count = log.commit - index
         if count >= len(entries):
             _respond(state, message, index + len(entries))
@@ -360,9 +362,7 @@ def on_append(state: State, message: Message) -> None:
         index = log.commit
         term = entries[count - 1].term
         entries = entries[count:]
-    if entries and (state.is_apply_behind or not state.log_room.claim(entries)):
-        # Treat the append as lost. The leader repeats it after a heartbeat response, and slows down
-        # its proposals if a quorum is this far behind.
+    if entries and not _claim_room(state, entries):
         return
     last = log.maybe_append(index, term, entries)
     if last is not None:
@@ -370,8 +370,18 @@ def on_append(state: State, message: Message) -> None:
         if not message.is_commit_only:
             _respond(state, message, last)
         return
+    # The leader recognizes the rejection by the index that it has sent, so nothing is skipped here.
     possible_match, match_term = log.find_conflict_by_term(message.index, message.log_term)
     posting.post_append_rejection(state, message, possible_match, match_term)
+
+
+def _claim_room(state: State, entries: Sequence[Entry]) -> bool:
+    """Count entries against the limits of this member's memory and disk; return whether they fit.
+
+    An append that does not fit is treated as lost. The leader repeats it after a heartbeat
+    response, and slows down its proposals if a quorum is this far behind.
+    """
+    return not state.is_apply_behind and state.log_room.claim(entries)
 
 
 def on_heartbeat(state: State, message: Message) -> None:
