@@ -200,11 +200,18 @@ class Raft:
         for to, low, entries in batch.entries_read:
             replication.on_entries_read(state, to, low, entries)
         for _ in range(batch.tick_count):
-            if state.apply_blocked_ticks is not None:
-                state.apply_blocked_ticks += 1
-            proposals.tick(state)
-            reads.tick(state)
-            election.tick(state)
+            self._tick()
+
+    def _tick(self) -> None:
+        """Advance the core's clock, and then let each module check its timers."""
+        state = self.state
+        state.ticks += 1
+        if state.apply_blocked_ticks is not None:
+            state.apply_blocked_ticks += 1
+        resending.tick(state)
+        proposals.tick(state)
+        reads.tick(state)
+        election.tick(state)
 
     def step(self, message: Message) -> None:
         """Process one message from another member.

@@ -76,8 +76,6 @@ def _may_append(state: State) -> bool:
 
 def tick(state: State) -> None:
     """Drop the proposals that have been queued for too long."""
-    state.ticks += 1
-    resending.tick(state)
     for queue in (state.queued, state.queued_changes):
         while queue and queue[0].until_tick <= state.ticks:
             state.queued_bytes -= len(queue.popleft().data)
