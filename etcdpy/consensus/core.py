@@ -102,7 +102,6 @@ _ALL_ROLES: Mapping[MessageKind, Handler] = {
     MessageKind.PRE_VOTE: election.on_vote_request,
     MessageKind.VOTE: election.on_vote_request,
     MessageKind.READ_INDEX_RESPONSE: reads.on_read_index_response,
-    MessageKind.REMOVED: membership.on_removed,
 }
 _FOLLOWER: Mapping[MessageKind, Handler] = {
     **_ALL_ROLES,
@@ -115,7 +114,8 @@ _FOLLOWER: Mapping[MessageKind, Handler] = {
     MessageKind.TRANSFER: _ignore,
     MessageKind.READ_INDEX: _ignore,
 }
-# role -> message -> handler. Every role has a handler for every kind of message.
+# role -> message -> handler. Every role has a handler for every kind but REMOVED, which `step`
+# handles in any term.
 HANDLERS: Mapping[Role, Mapping[MessageKind, Handler]] = {
     Role.FOLLOWER: _FOLLOWER,
     Role.PRE_CANDIDATE: {
@@ -334,8 +334,7 @@ class Raft:
             state.log.snapshot_installed(ready.snapshot)
             state.apply_blocked_ticks = None  # the snapshot includes the blocked entry
         if ready.entries:
-            last = ready.entries[-1]
-            state.log.persisted(last.index, last.term)
+            state.log.persisted(ready.entries[-1].index)
             if state.role is LEADER:
                 replication.own_persisted(state)
         hard_state = ready.hard_state

@@ -208,12 +208,13 @@ class RaftLog:
         self.commit = index
         return True
 
-    def persisted(self, index: int, term: int) -> None:
-        """Mark the log up to `index` as durable, provided that entry still has term `term`."""
-        position = index - self.offset
-        if not 0 <= position < len(self.unstable) or self.unstable[position].term != term:
-            return  # the entry was replaced during the write, and its replacement is not on disk
-        del self.unstable[: position + 1]
+    def persisted(self, index: int) -> None:
+        """Mark the whole log, which ends at `index`, as durable.
+
+        The pump steps no message during a write, so no entry was added or replaced meanwhile.
+        """
+        assert index == self.last_index
+        self.unstable.clear()
         self.offset = index + 1
 
     @property

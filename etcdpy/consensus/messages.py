@@ -187,8 +187,8 @@ FIRST_PROBE_NUMBER: Final = 1 << 61
 class Message(NamedTuple):
     """A message between two members. MessageKind documents the fields that each kind uses.
 
-    The wire format is fixed, so the kinds share some fields. `posting` packs them. Read them through
-    the accessor for each meaning, which is valid only for the kinds that list it.
+    The wire format is fixed, so the kinds share some fields. `posting` packs them. Read them
+    through the accessor for each meaning, which is valid only for the kinds that list it.
     """
 
     kind: MessageKind

@@ -19,10 +19,10 @@ from etcdpy.consensus.state import ReadRequest, ReadRound, State
 
 
 def request_own(state: State, token: int) -> None:
-    """Request a read index for the local read identified by `token`."""
-    if len(state.own_reads) >= state.config.reads_count_max:
-        state.counters.reads_dropped += 1
-        return
+    """Request a read index for the local read identified by `token`.
+
+    The caller limits these requests; see `pending_reads.OPEN_READS_MAX`.
+    """
     read_id = state.new_request_id()
     state.own_reads[read_id] = token
     state.reads_waiting.append(ReadRequest(state.id, read_id))

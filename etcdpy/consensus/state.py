@@ -58,7 +58,7 @@ class RaftConfig:
     queued_count_max: int = 16_384
     queued_bytes_max: int = 256 << 20
     queued_ticks_max: int = 70  # until the proposer times out: 7 s by default
-    reads_count_max: int = 4_096  # reads from all members waiting for a leader or a round
+    reads_count_max: int = 4_096  # beyond this many waiting reads, a leader drops a peer's request
     apply_count_max: int = 1_024  # entries applied at a time
     apply_bytes_max: int = 4 << 20
     removed: Collection[int] = ()  # IDs of the members removed before this start

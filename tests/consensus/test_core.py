@@ -28,7 +28,7 @@ from tests.consensus.transcript import describe
 
 def test_every_role_has_a_handler_for_every_message() -> None:
     for role in Role:
-        assert set(HANDLERS[role]) == set(MessageKind)
+        assert set(HANDLERS[role]) == set(MessageKind) - {MessageKind.REMOVED}
 
 
 def test_every_response_and_vote_request_waits_for_the_disk() -> None:
@@ -109,9 +109,6 @@ def test_a_member_with_a_pending_snapshot_does_not_campaign() -> None:
 
 
 def test_pending_reads_are_limited() -> None:
-    member = Member(RaftConfig(1, reads_count_max=2), with_log([2]))
-    member.run(Batch(reads=[1, 2, 3]))
-    assert member.state.counters.reads_dropped == 1
     cluster = Cluster.of(5, RaftConfig(1, reads_count_max=2))
     cluster[1].core.step_batch(Batch(must_campaign=True))
     cluster[1].run()

@@ -28,7 +28,7 @@ def persist(log: RaftLog, storage: MemoryStorage) -> None:
     storage.write(None, entries)
     storage.mark_persisted(None, entries)
     if entries:
-        log.persisted(entries[-1].index, entries[-1].term)
+        log.persisted(entries[-1].index)
 
 
 def test_inconsistent_recovered_state_is_rejected() -> None:
@@ -65,20 +65,14 @@ def test_a_committed_entry_is_never_replaced() -> None:
         log.append([entry(2, 2)])
 
 
-def test_persisted_counts_only_entries_that_are_still_in_the_log() -> None:
-    log, _ = log_of(1)
+def test_a_replaced_entry_is_durable_only_after_the_next_write() -> None:
+    log, storage = log_of(1)
     log.append([entry(3, 1), entry(4, 1)])
+    persist(log, storage)
     log.append([entry(4, 2)])
-    log.persisted(4, 1)
-    assert log.durable == 2
-    log.persisted(9, 2)
-    assert log.durable == 2
-    log.persisted(3, 1)
     assert log.durable == 3
-    log.persisted(4, 2)
+    persist(log, storage)
     assert (log.durable, log.unstable) == (4, [])
-    log.persisted(2, 1)
-    assert log.durable == 4
 
 
 def test_the_byte_limit_spans_stable_and_unstable_entries() -> None:
