@@ -34,7 +34,7 @@ from etcdpy.consensus.messages import (
     MessageKind,
 )
 from etcdpy.consensus.pending_reads import READS_COUNT_MAX, Reader
-from etcdpy.consensus.quorum import majority
+from etcdpy.consensus.quorum import committed_index
 from etcdpy.consensus.state import State
 
 _HEARTBEAT: Final = MessageKind.HEARTBEAT
@@ -227,8 +227,7 @@ class LeadershipProbe:
         numbers = [
             last if voter == state.id else self._responded.get(voter, 0) for voter in state.voters
         ]
-        # This is the highest number that a majority of the voters has reached.
-        confirmed = sorted(numbers)[-majority(len(numbers))]
+        confirmed = committed_index(numbers)  # the highest number that a quorum has reached
         if confirmed > self._confirmed_number:
             self._confirmed_number = confirmed
             self._confirmed_until = self._ticks + state.config.election_ticks

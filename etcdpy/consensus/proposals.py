@@ -85,18 +85,8 @@ def tick(state: State) -> None:
 def withdraw(state: State, is_withdrawn: Callable[[bytes], bool]) -> None:
     """Drop the queued proposals whose data matches, and never resend any that match."""
     resending.withdraw(state, is_withdrawn)
-    _drop_queued(state, lambda proposal: is_withdrawn(proposal.data))
-
-
-def _drop_queued(state: State, is_dropped: Callable[[QueuedProposal], bool]) -> None:
-    kept: deque[QueuedProposal] = deque()
-    for proposal in state.queued:
-        if is_dropped(proposal):
-            state.queued_bytes -= len(proposal.data)
-            state.counters.proposals_dropped += 1
-        else:
-            kept.append(proposal)
-    state.queued = kept
+    dropped_count = state.drop_queued(lambda proposal: is_withdrawn(proposal.data))
+    state.counters.proposals_dropped += dropped_count
 
 
 def _enqueue(
@@ -128,7 +118,8 @@ def flush(state: State) -> None:
     if not is_flush_due(state):
         return
     if state.long_held_before_tick:
-        _drop_queued(state, partial(resending.is_abandoned_in_hold, state))
+        dropped_count = state.drop_queued(partial(resending.is_abandoned_in_hold, state))
+        state.counters.proposals_dropped += dropped_count
         state.long_held_before_tick = 0
     if state.unsettled and resending.has_lost(state):
         resending.requeue_lost(state)

@@ -361,13 +361,18 @@ class State:
 
     def _drop_confined(self) -> None:
         """Keep a leader's promise as it steps down. The senders propose these again themselves."""
-        kept: deque[QueuedProposal] = deque()
-        for proposal in self.queued:
-            if proposal.is_confined:
+        self.drop_queued(lambda proposal: proposal.is_confined)
+
+    def drop_queued(self, is_dropped: Callable[[QueuedProposal], bool]) -> int:
+        """Remove the matching proposals from the queue, and return how many there were."""
+        before = self.queued
+        self.queued = deque()
+        for proposal in before:
+            if is_dropped(proposal):
                 self.queued_bytes -= len(proposal.data)
             else:
-                kept.append(proposal)
-        self.queued = kept
+                self.queued.append(proposal)
+        return len(before) - len(self.queued)
 
     def become_follower(self, term: int, leader_id: int) -> None:
         """Become a follower in `term`. `leader_id` is 0 if the leader is unknown."""
