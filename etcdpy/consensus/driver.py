@@ -183,7 +183,7 @@ class Driver:
         Raises: EtcdError (TOO_MANY_REQUESTS if too many reads are pending, RAFT_INTERNAL if the
             member has stopped).
         """
-        if self._reads.is_full or self._is_stopped or self._loop is None:
+        if not self._reads.make_room() or self._is_stopped or self._loop is None:
             raise self._rejection()
         # Skip the queue, unless the current write has stalled: a stuck disk must not look healthy.
         if self.status.is_current and self._inbox.tick_count < self._config.election_ticks:

@@ -50,22 +50,21 @@ class PendingReads:
         """The number of readers that are not part of a request yet."""
         return len(self._new)
 
-    @property
-    def is_full(self) -> bool:
-        """Whether a new read must be rejected. Evaluate this once per read.
+    def make_room(self) -> bool:
+        """Return whether there is room for a new read, dropping cancelled readers at the limit.
 
-        Cancelled readers make room. Finding them examines all readers, so a search that frees few
-        is not repeated until many reads have been rejected.
+        Call this once per read. Finding cancelled readers examines all readers, so a search that
+        frees few is not repeated until many reads have been rejected.
         """
         if self.count < READS_COUNT_MAX:
-            return False
+            return True
         if self._rejections_left > 0:
             self._rejections_left -= 1
-            return True
+            return False
         self._drop_cancelled()
         room = READS_COUNT_MAX - self.count
         self._rejections_left = READS_COUNT_MAX // _CHECKS_PER_READ - room
-        return room <= 0
+        return room > 0
 
     @property
     def can_request(self) -> bool:

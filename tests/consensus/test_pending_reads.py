@@ -40,7 +40,7 @@ def test_a_read_at_the_limit_does_not_examine_all_others(full, is_cancelling):
     reads, readers = full
     for number in range(LIMIT):
         readers[number].is_done = is_cancelling
-        if not reads.is_full:
+        if reads.make_room():
             readers.append(CountingReader())
             reads.add(readers[-1])
     assert sum(reader.check_count for reader in readers) <= 20 * LIMIT
@@ -48,17 +48,17 @@ def test_a_read_at_the_limit_does_not_examine_all_others(full, is_cancelling):
 
 def test_reads_that_are_cancelled_at_the_limit_make_room(full):
     reads, readers = full
-    assert reads.is_full
+    assert not reads.make_room()
     for reader in readers:
         reader.is_done = True
-    assert not all(reads.is_full for _ in range(LIMIT // 10))
+    assert any(reads.make_room() for _ in range(LIMIT // 10))
     assert reads.count == 0
 
 
 def test_the_first_read_at_the_limit_finds_a_cancelled_one(full):
     reads, readers = full
     readers[5].is_done = True
-    assert not reads.is_full
+    assert reads.make_room()
     assert reads.count == LIMIT - 1
 
 
@@ -93,5 +93,5 @@ def test_each_read_is_resolved_once_by_its_own_request(monkeypatch, seed):
             requested = {}
             assert all(one.cancelled() or one.exception(0).code == 300 for one in failed)
         waiting = list(chain(new, *requested.values()))
-        assert (reads.count, reads.new_count, reads.is_full) == (len(waiting), len(new), False)
+        assert (reads.count, reads.new_count, reads.make_room()) == (len(waiting), len(new), True)
         assert all(one.cancelled() or not one.done() for one in waiting)
