@@ -285,17 +285,9 @@ class Raft:
             return True
         if state.is_append_due or self._must_persist() or _has_soft_state_changed(state):
             return True
-        # Each condition below starts with a cheap test that saves a call after nearly every batch.
-        log = state.log
-        if log.applying < log.commit and log.has_committed:
+        if state.log.has_committed or reads.is_flush_due(state) or proposals.is_flush_due(state):
             return True
-        if state.reads_waiting and reads.is_flush_due(state):
-            return True
-        may_have_lost = state.unsettled_term < state.term and state.unsettled
-        has_proposals = state.queued or state.queued_changes or may_have_lost
-        if has_proposals and proposals.is_flush_due(state):
-            return True
-        return state.role is not LEADER and len(state.voters) == 1 and election.is_alone(state)
+        return election.is_alone(state)
 
     def ready(self) -> Ready:
         """Return the state to persist and the messages to send in this round.
@@ -303,15 +295,12 @@ class Raft:
         If the result has `must_persist` set, call `persisted` before calling this method again.
         """
         state = self.state
-        if state.role is not LEADER and len(state.voters) == 1 and election.is_alone(state):
+        if election.is_alone(state):
             election.campaign(state)
-        may_have_lost = state.unsettled_term < state.term and state.unsettled
-        if state.queued or state.queued_changes or may_have_lost:
-            proposals.flush(state)
-        if state.reads_waiting:
-            has_round_started = reads.flush(state)
-            if has_round_started:
-                replication.send_heartbeats(state)
+        proposals.flush(state)
+        has_round_started = reads.flush(state)
+        if has_round_started:
+            replication.send_heartbeats(state)
         if state.is_append_due:
             replication.flush(state)
         return Ready(state, self._must_persist())
@@ -340,11 +329,7 @@ class Raft:
         hard_state = ready.hard_state
         if hard_state is not None:
             state.persisted_hard_state = hard_state
-            if (
-                not state.leader_id
-                and hard_state.term == state.term
-                and hard_state.vote == state.id
-            ):
+            if hard_state.term == state.term and hard_state.vote == state.id:
                 election.own_vote_persisted(state)
 
     def take_committed(self) -> list[Entry]:

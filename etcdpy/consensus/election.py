@@ -23,7 +23,7 @@ from etcdpy.consensus import (
     retention,
     stalled_disks,
 )
-from etcdpy.consensus.messages import EntryKind, Message, MessageKind, Role
+from etcdpy.consensus.messages import FOLLOWER, EntryKind, Message, MessageKind, Role
 from etcdpy.consensus.quorum import VoteResult, majority, vote_result
 from etcdpy.consensus.state import State
 
@@ -120,7 +120,7 @@ def may_campaign(state: State) -> bool:
 
 def is_alone(state: State) -> bool:
     """Return whether this member is the only voter and should campaign immediately."""
-    return state.is_sole_voter and state.role is Role.FOLLOWER and may_campaign(state)
+    return state.role is FOLLOWER and state.is_sole_voter and may_campaign(state)
 
 
 def campaign(state: State, *, is_transfer: bool = False) -> None:

@@ -163,6 +163,7 @@ class MessageKind(IntEnum):
 
 # The members that each batch uses. Looking one up in its enum costs as much as a function call.
 NORMAL: Final = EntryKind.NORMAL
+FOLLOWER: Final = Role.FOLLOWER
 LEADER: Final = Role.LEADER
 PROPOSE: Final = MessageKind.PROPOSE
 APPEND: Final = MessageKind.APPEND

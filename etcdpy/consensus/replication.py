@@ -99,7 +99,8 @@ def _send_append(state: State, to: int, progress: Progress, entries: Sequence[En
         _send_snapshot(state, to, progress)
         return False
     if not entries and progress.next <= log.last_index:
-        if progress.next < log.offset and progress.next < log.first_in_memory:
+        is_durable = progress.next < log.offset
+        if is_durable and progress.next < log.first_in_memory:  # it is only on disk
             progress.reading = progress.next
             request = EntriesRequest(to, progress.next, log.first_in_memory)
             state.requests.append(request)
