@@ -5,17 +5,19 @@ The main object is `core.Raft`. `pump.Pump` turns its output into an ordered lis
 opaque bytes. It stores the log through `interfaces.Storage`, passes committed entries to an
 `Applier` and sends messages through a `Transport`. The member wires these together.
 
-    driver      asyncio, the timer, the writer thread                performs I/O
-    keepalive   heartbeats while a write is stalled                  prevents elections
-    leadership_probe  heartbeats outside the core                    proves leadership
-    pump        batch -> ordered actions                             orders the I/O
-    core        inputs -> Ready; role x message -> handler           decides what to do
-    election    replication    reads    membership    proposals      parts of the protocol
-    resending   repeats the proposals that a leader change has lost  applies them exactly once
-    log_conflicts  compares the log with the leader's                quarantines the member
-    state       all fields, grouped by lifetime, with invariants
-    log    terms    progress    quorum                               index and quorum arithmetic
-    codec  interfaces  messages                                      encoding, interfaces, types
+    driver  writer  log_reader  sync_choice       asyncio, the timer and threads: the I/O
+    inbox  pending_reads  status                  the driver's queues, and the view from outside
+    keepalive  leadership_probe                   heartbeats outside the core, during a write
+    pump                                          batch -> ordered actions
+    core                                          inputs -> Ready; role x message -> handler
+    election  replication  reads  membership  proposals            the parts of the protocol
+    resending  log_conflicts  stalled_disks  retention  log_room   additions with their own fields
+    posting                                       builds the messages
+    state                                         all fields, grouped by lifetime, with invariants
+    log  terms  progress  quorum                  index and quorum arithmetic
+    codec  interfaces  messages                   encoding, interfaces, types
+
+docs/internals/raft.md lists every rule that we add to the paper, with its reason and its test.
 
 Startup
 -------
@@ -74,12 +76,13 @@ HEARTBEAT_RESPONSE   The leader marks the member as active, resends entries that
 PRE_VOTE             Every role responds whether it would grant its vote, which requires a log at
                      least as up to date as its own. The term and the vote do not change.
 PRE_VOTE_RESPONSE    A pre-candidate counts it. With a quorum it starts a new term and requests
-                     votes. A rejection carries the sender's commit index, and a receiver that has
-                     the same entry at that index commits it.
+                     votes. A response, granted or not, carries the sender's commit index, and a
+                     receiver that has the same entry at that index commits it. A grant does not
+                     count if the receiver lacks that entry.
 VOTE                 Every role grants at most one vote per term, to a candidate whose log is at
                      least as up to date as its own.
 VOTE_RESPONSE        A candidate counts it. With a quorum it becomes leader and appends its first
-                     entry. A rejection carries the commit index, as above.
+                     entry. The commit index is used as above.
 SNAPSHOT             The snapshot data has already arrived. A follower whose log contains the
                      snapshot's last entry commits up to it; any other replaces its log with the
                      snapshot. The response is an APPEND_RESPONSE.
@@ -87,7 +90,8 @@ TIMEOUT_NOW          An eligible follower campaigns immediately, and voters cons
                      even though they have a leader. Other roles ignore it.
 TRANSFER             The leader transfers leadership to the named voter: it brings that voter's log
                      up to date and then sends TIMEOUT_NOW. Meanwhile it queues proposals, for at
-                     most one election timeout. Other roles ignore it.
+                     most one election timeout, which a repeated request does not extend. Other
+                     roles ignore it.
 READ_INDEX           The leader responds with its commit index once it has committed an entry in
                      its term and a round of heartbeats has confirmed its leadership. No round is
                      needed if the sender and the leader are a quorum. Other roles ignore it, and

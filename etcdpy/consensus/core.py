@@ -57,7 +57,7 @@ class Ready:
     )
 
     def __init__(self, state: State, must_persist: bool) -> None:
-        """Take the output that has accumulated in `state`."""
+        """Move the output that has accumulated in `state` here, which empties its queues."""
         self.soft_state: SoftState | None = None  # None if unchanged
         if _has_soft_state_changed(state):
             soft_state = SoftState(state.leader_id, state.role, state.is_removed, state.quarantine)

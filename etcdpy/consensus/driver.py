@@ -287,19 +287,21 @@ class Driver:
 
     def schedule(self) -> None:
         """Run a batch soon. An applier that has reported `is_blocked` calls this to be retried."""
-        if self._is_scheduled or (self._writing is not None and not self._pump.can_resume):
-            return  # a write's completion checks for work
+        # During a write, only a partly applied entry can continue. All else waits for its end.
+        must_await_write = self._writing is not None and not self._pump.can_resume
+        if self._is_scheduled or must_await_write:
+            return
         if not self._is_stopped and self._loop is not None:
             self._is_scheduled = True
             self._loop.call_soon(self._run)
 
     def _tick(self) -> None:
         assert self._loop is not None
-        # The next batch counts all ticks queued here as one (see `Inbox.take`), so that a local
-        # stall is not mistaken for a silent leader.
-        if self._inbox.tick_count and self.status.role is Role.LEADER:
+        # Every batch takes the queued ticks. If one is left, no batch has run for a whole tick.
+        is_core_late = self._inbox.tick_count > 0
+        if is_core_late and self.status.role is Role.LEADER:
             self.late_heartbeats_count += 1
-        is_stalled = self._inbox.tick_count > 0 and self._writing is not None
+        is_stalled = is_core_late and self._writing is not None
         if messages := self._keepalive.tick(self._inbox.messages, is_stalled=is_stalled):
             self._transport.send(messages)
         self._inbox.tick_count += 1
@@ -344,9 +346,9 @@ class Driver:
         if self._outgoing:
             self._send()
         if self._writing is not None:
-            self.schedule()
+            self.schedule()  # to continue a partly applied entry during the write
         elif self._pump.is_persisting:
-            self._persisted()
+            self._persisted()  # these actions followed an installed snapshot, and wrote no more
         elif self._inbox.has_input or self._reads.can_request or self._pump.has_work:
             self.schedule()
 
@@ -365,6 +367,7 @@ class Driver:
         for action in pump.persisted(must_apply=False):
             assert isinstance(action, SendAfterPersist)
             self._outgoing += action.messages
+        # The next batch's `_execute` sends these together with its own messages.
         self._begin()
 
     def _do(self, action: Action) -> None:

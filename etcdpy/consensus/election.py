@@ -1,16 +1,16 @@
 """Leader election: campaigning, voting, stepping down and leadership transfer.
 
-Terms and roles change only here, except that `core` and `replication` call `State.become_follower`
-when they learn of a higher term or a leader.
+Only this module makes a member a candidate or a leader. `core`, `replication` and `log_conflicts`
+also make it a follower, when they learn of a higher term, a leader or a conflict.
 
-Three mechanisms go beyond Figure 2 of the paper. Pre-vote: a member checks that it could win before
-it starts a term, so that it does not depose the leader when it returns from a partition. Check
-quorum: a leader steps down if it has not heard from a quorum for an election timeout. Leader
-stickiness: a member that has heard from its leader within an election timeout ignores vote
-requests, unless they are part of a leadership transfer.
+Three mechanisms from the thesis go beyond Figure 2 of the paper. Pre-vote: a member checks that it
+could win before it starts a term, so that it does not depose the leader when it returns from a
+partition. Check quorum: a leader steps down if it has not heard from a quorum for an election
+timeout. Leader stickiness: a member that has heard from its leader within an election timeout
+ignores vote requests, unless they are part of a leadership transfer.
 
-A leader serves lease renewals without any disk, so stalled disks must not depose it unless a
-majority with working disks can elect another. See `_check_quorum` and `_test_disk`.
+Our own additions concern a stuck apply, the commit index in a vote response, and stalled disks (see
+`stalled_disks`). docs/internals/raft.md lists them.
 
 Source: Raft (thesis), sections 4.2.3, 6.2, 9.6, 3.10.
 """
@@ -176,11 +176,11 @@ def on_vote_request(state: State, message: Message) -> None:
     is_pre_vote = message.kind is MessageKind.PRE_VOTE
     if message.is_transfer:
         state.counters.transfers_seen += 1
-    is_free = (
-        state.vote == message.sender
-        or (state.vote == 0 and state.leader_id == 0)
-        or (is_pre_vote and message.term > state.term)
-    )
+    # A learner responds too. It may not know yet that it was promoted, and that its vote is needed.
+    is_repeated = state.vote == message.sender
+    is_undecided = state.vote == 0 and state.leader_id == 0
+    is_for_later_term = is_pre_vote and message.term > state.term
+    is_free = is_repeated or is_undecided or is_for_later_term
     is_granted = is_free and state.log.is_up_to_date(message.index, message.log_term)
     if is_granted and is_pre_vote:
         state.disk_test.before_pre_vote(state.ticks)
@@ -193,8 +193,9 @@ def on_vote_request(state: State, message: Message) -> None:
 def respond_to_vote(state: State, request: Message, *, is_granted: bool) -> None:
     """Respond to a vote request, including our commit index for `learn_commit`."""
     is_pre_vote = request.kind is MessageKind.PRE_VOTE
-    # A granted pre-vote leaves the requester in the term before ours. It must not commit entries
-    # that the leader of that term may lack, or it would take that leader's log for a conflict.
+    # Suppose that we are in term 5, and grant a member in term 4 its pre-vote for term 5. It stays
+    # in term 4, and may go on to follow that term's leader. If it had committed entries that this
+    # leader lacks, it would take the leader's log for a conflict, and quarantine itself.
     stays_behind = is_pre_vote and is_granted and request.term == state.term
     commit = 0 if stays_behind else state.log.commit
     posting.post_vote_response(state, request, commit, is_granted=is_granted)

@@ -127,6 +127,8 @@ class Inbox:
         self._next = None
         batch.reads = read_tokens
         if self.tick_count:
+            # All ticks that passed during a write count as one, so that a local stall is not
+            # mistaken for a silent leader. The batch may already have some from `Driver.advance`.
             batch.tick_count += 1
             self.tick_count = 0
         if messages := self.messages:

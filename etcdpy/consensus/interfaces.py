@@ -224,7 +224,7 @@ class RaftStatus(Protocol):
 
     @property
     def newest_leader(self) -> tuple[int, int]:
-        """The term and the leader that serves renewals, even while a disk holds up the core."""
+        """The term and the leader to which leases' renewals go, even while the core is blocked."""
 
     def committed_entries(self, low: int) -> Sequence[Entry]:
         """Return one or more committed entries, from the unapplied index `low` on."""

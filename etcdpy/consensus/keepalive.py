@@ -49,7 +49,8 @@ class Keepalive:
         if state.is_leader:
             peer_ids = [member_id for member_id in state.progress if member_id != state.id]
             return [posting.make_keepalive(state, peer_id) for peer_id in peer_ids]
-        # Respond only to a leader that can reach this member, or its quorum check is defeated.
+        # A leader that cannot reach this member must fail its quorum check. So respond only if a
+        # message from it is waiting. One is enough for the whole stall, which the allowance limits.
         if any(message.sender == state.leader_id for message in queued):
             return [Message(MessageKind.HEARTBEAT_RESPONSE, state.leader_id, state.id, state.term)]
         return []

@@ -5,15 +5,16 @@ proof of leadership needs no disk. If a quorum of voters has stored no later ter
 has arrived, then none of them has voted in a later term, so no later leader existed when it
 arrived. The driver therefore exchanges *probes* outside the core: heartbeats with a number that no
 read round uses. They reset no election timer, so a leader whose disk has failed is still replaced
-(see `keepalive`).
+(see `keepalive`). They have nothing to do with the PROBE state in `progress`.
 
 Probes and responses also say whether the sender's disk is stalled. While any disk is, the leader
-probes all members on each tick. `election` uses these reports to keep a leader that no healthy
-majority could replace, and a member that has given up on its leader still knows where to renew.
+probes all members on each tick. `stalled_disks` uses these reports to keep a leader that no healthy
+majority could replace. A member that has given up on its leader also learns from them where its
+clients' leases can still be renewed.
 
-An older release takes a probe for an ordinary heartbeat, and responds after its next write. That is
-as good a proof, but it keeps that member from campaigning. Its response lacks `is_probe_response`,
-and it gets no probes while the leader should be replaced.
+A release up to 0.2 takes a probe for an ordinary heartbeat, and responds after its next write. That
+is as good a proof, but it keeps that member from campaigning. Its response lacks
+`is_probe_response`, and it gets no probes while the leader should be replaced.
 
 Source: Raft (thesis), section 6.4.
 """
@@ -58,7 +59,7 @@ class LeadershipProbe:
         # The first probe that counts for each waiter, and the tick at which it times out.
         self._waiters: deque[tuple[int, int, Reader]] = deque()
         self._responded: dict[int, int] = {}  # the last number, by member ID
-        self._older_peers: set[int] = set()
+        self._older_peers: set[int] = set()  # those that run a release up to 0.2
         # The ticks at which these facts lapse, an election timeout after their last evidence:
         self._confirmed_until = 0  # a quorum confirms this leader
         self._stall_until = 0  # a peer's disk is stalled
@@ -88,12 +89,16 @@ class LeadershipProbe:
             call_soon(self._probe)
 
     def intercept(self, message: Message) -> bool:
-        """Look at a peer message on arrival; return whether it is a probe or a response to one."""
+        """Look at a peer message on arrival, and return whether the core must not get it.
+
+        This handles probes and their responses. It also notes a new leader from any other message.
+        """
         state = self._state
         kind = message.kind
         if message.to != state.id or state.quarantine is not None:
             return False
-        if message.term > state.term and (kind is APPEND or kind is _HEARTBEAT):
+        is_from_new_leader = message.term > state.term and (kind is APPEND or kind is _HEARTBEAT)
+        if is_from_new_leader:
             if not state.is_member(message.sender):
                 return False
             announced_term, _ = state.observations.announced_leader
@@ -101,7 +106,8 @@ class LeadershipProbe:
                 state.observations.announced_leader = (message.term, message.sender)
         if not message.is_probe:
             return False
-        # The core would take a probe for a heartbeat, and end any campaign of this member.
+        # The core would take a probe for a heartbeat, and end any campaign of this member. So the
+        # probe is answered here for as long as no later term is on disk.
         if kind is _HEARTBEAT and message.term >= state.persisted_hard_state.term:
             self._on_probe(message)
         elif kind is _HEARTBEAT_RESPONSE and message.term == state.term:
@@ -111,31 +117,38 @@ class LeadershipProbe:
         return True
 
     def tick(self) -> None:
-        """Fail the readers that have timed out, and repeat a probe that may have been lost."""
+        """Let time pass, and repeat a probe that may have been lost."""
         self._ticks += 1
-        waiters = self._waiters
+        self._check_balance()
+        self._fail_timed_out()
+        if self._ticks >= self._probed_until:
+            self._state.observations.confirmed_leader = (0, 0)
+        if self._keepalive.is_stalled:
+            self._state.observations.slow_write_tick = self._state.ticks
+        is_any_disk_stalled = self._keepalive.is_stalled or self._ticks < self._stall_until
+        if is_any_disk_stalled and self._is_leading():
+            # Even without a waiter, all members must learn of the stall, and report their own.
+            self._sync_term()
+            self._send_probes(self._state.voters + self._state.learners)
+        else:
+            self._probe()
+
+    def _check_balance(self) -> None:
         # A waiter needs the next probe at the latest, and a quorum cannot be ahead of the last one.
         is_balanced = self._confirmed_number <= self._number
-        if is_balanced and waiters:
-            needed_number, _, _ = waiters[0]
+        if is_balanced and self._waiters:
+            needed_number, _, _ = self._waiters[0]
             is_balanced = self._confirmed_number < needed_number <= self._number + 1
         check_balance(is_balanced, "leader probes")
+
+    def _fail_timed_out(self) -> None:
+        waiters = self._waiters
         while waiters:
             _, until_tick, reader = waiters[0]
             if until_tick > self._ticks:
                 break
             waiters.popleft()
             _fail(reader, EtcdError(RAFT_INTERNAL, TIMED_OUT))
-        if self._ticks >= self._probed_until:
-            self._state.observations.confirmed_leader = (0, 0)
-        if self._keepalive.is_stalled:
-            self._state.observations.slow_write_tick = self._state.ticks
-        is_stall = self._keepalive.is_stalled or self._ticks < self._stall_until
-        if is_stall and self._is_leading():
-            self._sync_term()
-            self._send_probes(self._state.voters + self._state.learners)
-        else:
-            self._probe()
 
     def fail(self, error: EtcdError) -> None:
         """Fail all readers with `error`."""
@@ -152,12 +165,14 @@ class LeadershipProbe:
         return state.is_leader and not is_deposed and state.quarantine is None
 
     def _sync_term(self) -> None:
+        """Discard the waiters and responses of an earlier term, which prove nothing for this."""
         if self._term != self._state.term:
             self.fail(EtcdError(RAFT_INTERNAL, TIMED_OUT))
             self._term = self._state.term
             self._responded = {}
 
     def _probe(self) -> None:
+        """Send the voters the next probe, if any reader still waits."""
         state = self._state
         self._is_probing = bool(self._waiters)
         if not self._is_probing:
@@ -238,6 +253,8 @@ class LeadershipProbe:
             self._waiters.popleft()
             if not reader.done():
                 reader.set_result(state.log.applied)
+        # Readers that came after the last probe need another. The recursion ends there, because
+        # that probe either lacks a quorum for now, or resolves all of them.
         if confirmed == last:
             self._probe()
 

@@ -113,8 +113,10 @@ class RaftLog:
     def find_term(self, index: int) -> int | None:
         """Return the term at `index`, None if it is compacted or not there yet."""
         newest = self.terms.starts[-1]
-        if self.commit <= index <= self.last_index and index >= newest.index:
-            return newest.term  # nearly every call; the term at `commit` is never compacted
+        is_in_newest_term = newest.index <= index <= self.last_index
+        # Nearly every call ends here. An entry below `commit` may be compacted, which gives None.
+        if is_in_newest_term and index >= self.commit:
+            return newest.term
         try:
             return self.term(index)
         except LookupError:

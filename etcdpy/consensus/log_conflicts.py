@@ -73,10 +73,13 @@ def _other_start(term: int) -> str:
 
 
 def _find_committed_conflict(log: RaftLog, index: int, term: int) -> str:
+    """Check that the leader's entry (`index`, `term`) fits in with this log's committed entries."""
     starts = log.terms.starts
-    # Terms never decrease within a log, so the nearest committed entry that is known is a bound.
+    # Compare with the committed entry at `index`, or else with the nearest one whose term is known.
     nearest = max(min(index, log.commit), starts[0].index)
     own_term = terms.find_term_at(starts, nearest) or 0
+    # Terms never decrease along a log. So a higher term is possible only at a later index, and a
+    # lower term only at an earlier one.
     fits_after = term > own_term and index > nearest
     fits_before = term < own_term and index < nearest
     if term == own_term or fits_after or fits_before:
@@ -141,10 +144,11 @@ def find_missing(log: RaftLog, index: int, term: int, fingerprint: int) -> str:
 def find_lost_entries(log: RaftLog, heartbeat: Message) -> str:
     """Check that the log still has the last entry that this member acknowledged to the leader.
 
-    A heartbeat of an older release has only the commit index, which is at most that entry's index.
+    A heartbeat of release 0.1 has only the commit index, which is at most that entry's index.
     """
     index = max(heartbeat.index, heartbeat.commit)
     if index > log.last_index:
+        # The entry may be only acknowledged, but the manual quotes this text with "commit".
         return f"commit {index} is past the log's end {log.last_index}"
     if index > log.commit and heartbeat.log_term not in (0, log.term(index)):
         return f"entry {index} has term {log.term(index)} instead of {heartbeat.log_term}"

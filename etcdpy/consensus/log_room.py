@@ -14,7 +14,9 @@ class LogRoom:
 
     def __init__(self) -> None:
         self.left_bytes: int | None = None
-        self.ignored_bytes = 0  # of the last append, if it did not fit
+        # The size of the last append, if it did not fit. The server reads it to choose a limit at
+        # which the leader's next attempt fits.
+        self.ignored_bytes = 0
 
     def fits(self, datas: Sequence[bytes]) -> bool:
         """Return whether entries with this data may be appended."""

@@ -126,6 +126,8 @@ def apply_change(state: State, change: ConfChange) -> None:
         state.shared_index = state.log.last_index
         _notify_removed(state, change.member_id)
     else:
+        # Only the application keeps an ID from being reused. If the log adds a removed member
+        # all the same, the log decides.
         state.removed.discard(change.member_id)
     if state.is_leader:
         _update_leader(state)

@@ -136,7 +136,7 @@ class MessageKind(IntEnum):
     """The type of a peer message. The numbers are part of the wire format.
 
     Each comment lists the fields and accessors of Message that the kind uses. Other fields are 0.
-    Older releases send 0 for `fingerprint` and ignore it, as they do with the index and term in a
+    Release 0.1 sends 0 for `fingerprint` and ignores it, as it does with the index and term in a
     heartbeat. A leader's APPEND, HEARTBEAT and SNAPSHOT also have `promises_confinement`.
     """
 
@@ -272,7 +272,7 @@ class Message(NamedTuple):
 
     @property
     def is_probe_response(self) -> bool:
-        """Whether the sender recognized a leadership probe, which an older release does not."""
+        """Whether the sender recognized a leadership probe, which releases up to 0.2 do not."""
         return self.hint == HINT_PROBE_RESPONSE
 
     @property

@@ -4,6 +4,8 @@
     REPLICATE  appends are pipelined, limited by Inflights
     SNAPSHOT   nothing is sent until the snapshot transfer succeeds or fails
 
+An append in the PROBE state is called a probe. It has nothing to do with `leadership_probe`.
+
 PROBE and REPLICATE also pause while entries for the member are being read from disk.
 
 PROBE changes to REPLICATE on the first acknowledgement. REPLICATE changes back on a rejection or
@@ -109,7 +111,7 @@ class Progress:
     # Set when a snapshot is sent, and cleared when the member catches up.
     reservation: Reservation | None = None
     is_recent_active: bool = False  # has responded since the last quorum check
-    checked_match: int = 0  # `match` at the last quorum check
+    checked_match: int = 0  # `match` at the last quorum check; see `stalled_disks`
     is_probe_sent: bool = False  # in PROBE: an append is in flight, so wait
     probe_bytes: int = 0  # in PROBE: the size of the entries in the last probe
     reading: int = 0  # the first index being read from disk for this member, 0 for none
@@ -151,6 +153,10 @@ class Progress:
         self.pending_snapshot = 0
         self.reservation = None
         self.become_probe()
+
+    def pause_until_response(self) -> None:
+        """In PROBE, send no append before the member's next response, as if one were in flight."""
+        self.is_probe_sent = True
 
     def _become(self, state: ProgressState) -> None:
         self.state = state

@@ -41,14 +41,14 @@ def propose(state: State, datas: Sequence[bytes], *, is_confined: bool = False) 
     With `is_confined`, they are dropped if they are still queued when this leader steps down.
     """
     until_tick = state.ticks + state.config.queued_ticks_max
-    must_wait = state.queued or (state.unsettled and resending.is_holding(state))
-    if must_wait or not _may_append(state) or not state.log_room.fits(datas):
+    would_overtake = bool(state.queued) or resending.is_holding(state)
+    if would_overtake or not _may_append(state) or not state.log_room.fits(datas):
         count_max = state.config.queued_count_max - len(state.unsettled)
         for data in datas:
             _enqueue(state, state.queued, count_max, QueuedProposal(data, until_tick, is_confined))
         return
-    # Remember the proposals for resending. A sole voter has no successor to send them to, and
-    # confined proposals are resent by the member that forwarded them.
+    # `remember` keeps only the writes of this member's own clients, so it would keep none that a
+    # peer has confined. A sole voter has no successor to resend to, and saves the effort.
     if len(state.voters) > 1 and not is_confined:
         for data in datas:
             resending.remember(state, data, until_tick)
@@ -67,7 +67,9 @@ def _may_append(state: State) -> bool:
         state.role is LEADER
         and state.transfer_to == 0
         and state.id in state.voters  # a leader that removed itself stays to announce the commit
-        and not state.is_removed  # its peers may be a majority that a recovery has left behind
+        # After `etcdpy recover` has removed a lost majority, those members can return and elect a
+        # leader. Once it is told of its removal, it must not start a second history.
+        and not state.is_removed
         and state.uncommitted_bytes < state.config.uncommitted_bytes_max
         and not state.is_apply_behind
         and (not state.queued or state.log_room.fits((state.queued[0].data,)))
@@ -103,7 +105,8 @@ def _enqueue(
 
 def is_flush_due(state: State) -> bool:
     """Return whether `flush` has any proposals to append or forward."""
-    if state.unsettled and resending.is_holding(state):
+    if resending.is_holding(state):
+        # The queue waits until the earlier proposals are known to be lost, and then follows them.
         can_send = _may_append(state) if state.is_leader else state.leader_id != 0
         return can_send and resending.has_lost(state)
     if not state.queued and not state.queued_changes:
@@ -121,7 +124,7 @@ def flush(state: State) -> None:
         dropped_count = state.drop_queued(partial(resending.is_abandoned_in_hold, state))
         state.counters.proposals_dropped += dropped_count
         state.long_held_before_tick = 0
-    if state.unsettled and resending.has_lost(state):
+    if resending.has_lost(state):
         resending.requeue_lost(state)
     if state.is_leader:
         _append_queued(state)
@@ -136,7 +139,8 @@ def flush(state: State) -> None:
 
 def _append_queued(state: State) -> None:
     if state.queued_changes and membership.may_propose(state):
-        (change,) = _dequeue(state, state.queued_changes, bytes_max=0)
+        change = state.queued_changes.popleft()
+        state.queued_bytes -= len(change.data)
         membership.append_change(state, change.data)
     while state.queued and _may_append(state):
         batch = _dequeue(state, state.queued, state.log_room.limit(state.config.append_bytes_max))
@@ -157,10 +161,10 @@ def _dequeue(state: State, queue: deque[QueuedProposal], bytes_max: int) -> list
 
 
 def _forward(state: State, batch: Sequence[QueuedProposal]) -> None:
-    """Forward proposals in order. A message has either only confined ones, or none.
+    """Forward proposals in order, and start a new message wherever their confinement changes.
 
-    A mark in the entry itself would make release 0.8 close the connection, and the leader's process
-    can be replaced by that release while a message is on its way.
+    Confinement is a flag of the whole message, because release 0.8 ignores that flag, but would
+    reject an entry that has one.
     """
     entries: list[Entry] = []
     are_confined = False

@@ -114,12 +114,16 @@ class Pump:
 
     def __init__(self, core: Raft) -> None:
         self.core = core
-        self.is_persisting = False  # the caller still has to call `persisted`
         self._persisting: Ready | None = None
         self._reads: list[ReadState] = []  # reads whose index is known but not yet applied
         # Entries handed out but not yet applied. Between batches, the first one is in progress.
         self._applying: Sequence[Entry] = ()
         self._is_blocked = False  # as the applier last reported
+
+    @property
+    def is_persisting(self) -> bool:
+        """Whether the caller still has to call `persisted`."""
+        return self._persisting is not None
 
     @property
     def has_work(self) -> bool:
@@ -163,7 +167,6 @@ class Pump:
             return actions
         self._persist(ready, actions)
         self._persisting = ready
-        self.is_persisting = True
         return actions
 
     def persisted(self, *, must_apply: bool = True) -> list[Action]:
@@ -175,7 +178,6 @@ class Pump:
         ready = self._persisting
         assert ready is not None
         self._persisting = None
-        self.is_persisting = False
         self.core.persisted(ready)
         actions: list[Action] = []
         # `_applying` holds the unfinished entries, if any. The next `begin` returns those.
@@ -224,6 +226,7 @@ class Pump:
             self._apply(actions)
 
     def _apply(self, actions: list[Action]) -> None:
+        """Add Apply and ReleaseReads as far as they are due. A pending snapshot rules out Apply."""
         core = self.core
         log = core.state.log
         if log.pending_snapshot is not None:

@@ -77,8 +77,9 @@ def _sole_voter_index(state: State) -> int:
     """
     if state.learners:
         return state.log.commit
-    visible = max(state.term_start_index, state.shared_index)
-    return min(state.log.commit, max(visible, state.log.applied))
+    # Clients may also have seen entries at an earlier leader, or at a member that has been removed.
+    seen_index = max(state.log.applied, state.term_start_index, state.shared_index)
+    return min(seen_index, state.log.commit)  # no member shows an uncommitted entry
 
 
 def flush(state: State) -> bool:

@@ -126,7 +126,7 @@ def on_entries_read(state: State, member_id: int, low: int, entries: Sequence[En
         # Retry after the member's next response. A newer snapshot may exist by then.
         progress.reservation = None
         progress.become_probe()
-        progress.is_probe_sent = True
+        progress.pause_until_response()
         return
     if progress.next == low and not progress.is_paused:
         _send_append(state, member_id, progress, entries)
@@ -142,7 +142,7 @@ def _send_snapshot(state: State, to: int, progress: Progress) -> None:
         raise FatalError(f"log begins at {state.log.first_index}, snapshot is at {meta.index}")
     progress.become_snapshot(meta.index)
     retention.reserve(state, progress, meta.index)
-    # Older releases reject a history, and may be members until terms have fingerprints.
+    # Release 0.1 rejects a history, and can be a member until terms have fingerprints.
     history = state.log.terms.newest(state.log.last_index) if state.has_term_fingerprints else []
     state.requests.append(SnapshotRequest(to, posting.make_snapshot(state, to, meta, history)))
 
@@ -156,7 +156,7 @@ def on_append_response(state: State, message: Message) -> None:
     if progress is None:
         return  # the member was removed while its response was in flight
     if index > log.last_index:
-        return  # an older release acknowledges its own commit index, even if its log conflicts
+        return  # release 0.1 acknowledges its own commit index, even if its log conflicts
     progress.is_recent_active = True
     if message.is_rejected:
         _on_append_rejected(state, message, progress)
@@ -218,7 +218,8 @@ def maybe_commit(state: State) -> None:
     if index <= log.commit or log.find_term(index) != state.term:
         return
     log.commit_to(index)
-    if len(progress) > 1 or state.id not in progress:  # a lone member needs no further batch
+    has_peer = len(progress) > 1 or state.id not in progress
+    if has_peer:
         state.is_append_due = True
 
 
@@ -301,8 +302,7 @@ def report_snapshot(state: State, member_id: int, *, is_ok: bool) -> None:
         progress.become_probe()
     else:
         progress.fail_snapshot()
-    # Pause until the member responds to the snapshot or to a heartbeat.
-    progress.is_probe_sent = True
+    progress.pause_until_response()  # to the snapshot or to a heartbeat
 
 
 # ---- the follower's side
@@ -330,10 +330,12 @@ def accept_leader(state: State, message: Message) -> bool:
 
 def _supersedes_leader(state: State, leader_id: int) -> bool:
     """Return whether to follow `leader_id` instead of the leader already known for this term."""
+    # Nothing that an unknown peer sends may displace a leader, and a member displaces such a peer.
     if not state.is_member(leader_id):
         return False
     if not state.is_leader and not state.is_member(state.leader_id):
         return True
+    # Two members lead one term, so a voter's disk was rolled back.
     if state.has_term_fingerprints:
         # The leader without a quorum steps down, and then finds that the fingerprints differ.
         return False

@@ -3,7 +3,8 @@
 A *confined* proposal can enter the log only in the term of the leader that it was given to: that
 leader appends it or drops it, and never passes it on to a successor. Terms never decrease along the
 log. So if the proposal has not been committed before an entry of a later term, it never will be,
-and sending it again cannot apply it twice. Until then, it is *unsettled*.
+and sending it again cannot apply it twice: it is *lost*. Until it is either committed or lost, it
+is *unsettled*.
 
 The rules:
 
@@ -11,8 +12,8 @@ The rules:
   only if the leader has promised to respect that. Releases up to 0.8 make no such promise.
 - A lost proposal is sent again only if its client is still waiting at that moment. Otherwise it
   could undo a write that the client has made since.
-- A member's proposals keep their order. New ones wait while any of an earlier term is unsettled,
-  and a proposal that a later one has overtaken is not sent again.
+- A member's proposals keep their order. New ones are *held* while any of an earlier term is
+  unsettled, and a proposal that a later one has overtaken is not sent again.
 - That hold takes one commit, but can last for seconds on a member that lags. After a long hold, a
   client's proposal is therefore only sent if that client is still waiting.
 - A received snapshot may contain the unsettled proposals, so none of them is sent again.
@@ -26,8 +27,9 @@ from typing import Final
 from etcdpy.consensus.messages import Entry
 from etcdpy.consensus.state import QueuedProposal, State
 
-#: A hold is long from this tick on. The first tick can come at once, and a shorter hold must spare
-#: a client that has half-closed its connection and still expects the response.
+#: A hold is long once it has lasted this many ticks, which is at least one whole tick. An ordinary
+#: hold must drop nothing, because the server cannot tell a client that has left from one that has
+#: only closed its sending side, as `nc -N` does.
 _LONG_HOLD_TICKS: Final = 2
 
 
@@ -86,7 +88,8 @@ def requeue_lost(state: State) -> None:
 def is_abandoned_in_hold(state: State, proposal: QueuedProposal) -> bool:
     """Return whether a queued proposal has waited through a long hold, and its client has left."""
     policy = state.config.resend_policy
-    if policy is None or proposal.until_tick >= state.long_held_before_tick:
+    queued_tick = proposal.until_tick - state.config.queued_ticks_max
+    if policy is None or queued_tick >= state.long_held_before_tick:
         return False
     proposal_id = proposal.data[: policy.id_bytes]
     return policy.is_resendable(proposal_id) and not policy.is_awaited(proposal_id)
@@ -99,7 +102,7 @@ def tick(state: State) -> None:
     else:
         state.held_ticks = 0
     if state.held_ticks >= _LONG_HOLD_TICKS:
-        state.long_held_before_tick = state.ticks + state.config.queued_ticks_max
+        state.long_held_before_tick = state.ticks
     while state.unsettled:
         _, until_tick = next(iter(state.unsettled.values()))
         if until_tick > state.ticks:

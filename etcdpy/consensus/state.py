@@ -1,8 +1,8 @@
 """All the fields of the Raft core, grouped by lifetime and documented with their invariants.
 
 The protocol modules (election, replication, reads, membership, proposals) share one State. It
-implements only two rules that they all need: how a message is queued, and which fields are reset
-when the term or role changes.
+implements only what several of them need: how a message is queued, how queued proposals are
+dropped, and which fields are reset when the term or role changes.
 """
 
 from collections import OrderedDict, deque
@@ -57,7 +57,9 @@ class RaftConfig:
     # Proposals that are queued or unsettled; higher than the limit that applies to clients.
     queued_count_max: int = 16_384
     queued_bytes_max: int = 256 << 20
-    queued_ticks_max: int = 70  # until the proposer times out: 7 s by default
+    # The clients' request timeout, 7 s by default. Waiting longer helps no client, so this also
+    # limits a blocked apply, the keepalives during a write, and the wait for a leadership probe.
+    queued_ticks_max: int = 70
     reads_count_max: int = 4_096  # beyond this many waiting reads, a leader drops a peer's request
     apply_count_max: int = 1_024  # entries applied at a time
     apply_bytes_max: int = 4 << 20
@@ -122,7 +124,11 @@ class Counters:
 
 
 class State:
-    """The complete state of one member's Raft core. Only the core's modules modify it."""
+    """The complete state of one member's Raft core.
+
+    Only the core's modules modify it, with two exceptions: `leadership_probe` writes
+    `observations`, and the server's space guard sets the limit in `log_room`.
+    """
 
     def __init__(self, config: RaftConfig, storage: Storage, random_source: RandomSource) -> None:
         """Start as a follower with the state that `storage` recovered.
@@ -155,7 +161,9 @@ class State:
         self.quarantine = self.config.quarantine  # once set, the core ignores all input
         # The last peer whose log did not match without causing a quarantine, and the evidence.
         self.ignored_conflict: tuple[int, str] | None = None
-        self.shared_index = 0  # removed members may have applied entries up to this index
+        # The log's end at the last removal. The removed member may have shown clients the entries
+        # up to here, so a sole voter must apply them before it serves a read.
+        self.shared_index = 0
         # Configuration changes handed out but not yet applied, in ascending order of index.
         self.applying_changes: deque[Entry] = deque()
         # Index of the last configuration change at or before `changes_scanned_to`, 0 if none.
@@ -209,8 +217,9 @@ class State:
         self.queued: deque[QueuedProposal] = deque()
         self.queued_changes: deque[QueuedProposal] = deque()
         self.queued_bytes = 0  # total size of both queues
+        # The fields of `resending`, whose docstring defines "unsettled" and "held".
         # ID -> the data and `until_tick` of each proposal that may be resent, oldest first. They
-        # were all given to the leader of `unsettled_term`. See `resending`.
+        # were all given to the leader of `unsettled_term`.
         self.unsettled: OrderedDict[bytes, tuple[bytes, int]] = OrderedDict()
         self.unsettled_bytes = 0
         self.unsettled_term = 0
@@ -218,7 +227,7 @@ class State:
         self.settled_term = 0
         # For how long the unsettled proposals have held new ones back from a known leader.
         self.held_ticks = 0
-        # The queued proposals with a lower `until_tick` have waited through a long hold.
+        # The proposals that were queued before this tick have waited through a long hold; or 0.
         self.long_held_before_tick = 0
         # Reads that wait for a leader, for its first commit or for a heartbeat round.
         self.reads_waiting: list[ReadRequest] = []
@@ -281,6 +290,7 @@ class State:
     @property
     def has_term_fingerprints(self) -> bool:
         """Whether each new leader gives its term a unique fingerprint: from feature level 6."""
+        # The core does not know the level. Only its first entry differs, by having data.
         return bool(self.first_entry())
 
     def first_entry(self) -> bytes:
@@ -289,9 +299,7 @@ class State:
         return b"" if make is None else make()
 
     def new_request_id(self) -> int:
-        """Return an ID for a read or a forwarded batch that is unique across members and
-        restarts.
-        """
+        """Return an ID for a read or a forwarded batch, unique across members and restarts."""
         self.last_request_id += 1
         return self.last_request_id
 

@@ -1,7 +1,7 @@
-"""A read-only view of a member's Raft state.
+"""A live view of a member's Raft state.
 
-This is the only reference to the core that other packages may keep. It is always current, and each
-read costs only an attribute lookup.
+This is the only reference to the core that other packages may keep. Only `log_room` may be changed
+through it. Most reads cost an attribute lookup, but `has_unapplied_change` scans new entries.
 """
 
 import sys
@@ -30,7 +30,7 @@ class Backlog(NamedTuple):
 
 
 class Status:
-    """A live, read-only view of the Raft state."""
+    """A live view of the Raft state."""
 
     __slots__ = ("_state",)
 
@@ -59,7 +59,7 @@ class Status:
 
     @property
     def newest_leader(self) -> tuple[int, int]:
-        """The term and the leader that serves renewals, even while a disk holds up the core."""
+        """The term and the leader to which leases' renewals go, even while the core is blocked."""
         state = self._state
         announced = state.observations.announced_leader
         confirmed = state.observations.confirmed_leader

@@ -27,7 +27,8 @@ class SyncChoice:
         self._kernel_count = 0  # the writes that are left before the thread may be tried again
         self._last_s = 0.0
         self._kernel_s = 0.0  # the shorter of its last two syncs, so that one outlier is ignored
-        self._lead_s = 0.0  # the time that the thread has to spare
+        # The thread's credit. Each write earns half of the kernel's time, and costs its own.
+        self._lead_s = 0.0
 
     def note_kernel_sync(self, took_s: float) -> bool:
         """Record a sync by the kernel, and return whether the thread deserves a turn."""
@@ -39,7 +40,7 @@ class SyncChoice:
     def begin_turn(self) -> None:
         """Give the next writes to the thread."""
         self.thread_count = TURN_WRITES
-        self._lead_s = self._kernel_s
+        self._lead_s = self._kernel_s  # so that one slow write does not end the turn at once
 
     def note_thread_write(self, took_s: float) -> None:
         """Record a write during the thread's turn."""

@@ -21,8 +21,8 @@ from etcdpy.consensus.messages import Entry, EntryKind, SnapshotMeta
 #: How many terms a snapshot stores, and a leader sends with it. That is at most 30 kB, which fits
 #: into the header of a transfer. A member that has missed more elections cannot be compared.
 TERMS_MAX: Final = 1_024
-#: The fingerprint of a term whose first entry is gone, and of any term in an older release's
-#: messages.
+#: The fingerprint of a term whose first entry is gone, and of any term in the messages of
+#: release 0.1.
 UNKNOWN: Final = 0
 #: The fingerprint of a term whose first entry has no random data.
 UNMARKED: Final = 1
@@ -59,7 +59,10 @@ def starts_in(previous_term: int, entries: Sequence[Entry]) -> list[TermStart]:
 
 
 def to_entries(starts: Iterable[TermStart]) -> list[Entry]:
-    """Return a history in the form that a SNAPSHOT message carries."""
+    """Return a history in the form that a SNAPSHOT message carries.
+
+    The wire format has no field for it, so it borrows `entries`. These never enter a log.
+    """
     return [
         Entry(term, index, EntryKind.NORMAL, fingerprint.to_bytes(FINGERPRINT_BYTES))
         for term, index, fingerprint in starts

@@ -29,8 +29,7 @@ Done = Callable[[Exception | None], None]
 
 # Limit for the expected time to encode a frame and copy it to the page cache.
 _ENCODE_S_MAX = 0.002
-# Decay of the recorded maximum per write. After one write of 10 ms, it takes 29 fast ones before
-# the event loop writes again.
+# Each write shrinks the recorded maximum by a tenth.
 _DECAY = 0.9
 # The share of time that the event loop must be idle to try the thread. A single client
 # leaves it idle at least a fifth of the time, and a heavy load almost never.
@@ -77,7 +76,8 @@ class Writer:
         self._flush: tuple[Done, float] | None = None  # the running sync's callback and start time
         self._deferred: list[tuple[Job, Done] | None] = []  # jobs waiting for that sync
         self._is_synced = is_synced
-        # The decaying maximum of recent copies to the page cache. A real disk is not trusted yet.
+        # The decaying maximum of recent copies to the page cache. While it is above the limit, the
+        # thread writes. It starts above the limit, because nothing is known yet of a real disk.
         self._encode_s = 2 * _ENCODE_S_MAX if is_synced else 0.0
         self._choice = SyncChoice()
         if flusher is not None:
@@ -133,6 +133,8 @@ class Writer:
 
     def flush(self, begin: Callable[[], int | None], on_done: Done) -> bool:
         """Call `begin` to write to the log, then sync the handle that it returns asynchronously.
+
+        In this module, to flush always means to sync the disk.
 
         `on_done` is called on the event loop when the sync finishes. Return False, having done
         nothing, if `begin` returns None. Exceptions from `begin` propagate.
@@ -208,6 +210,8 @@ class Writer:
         except OSError as raised:
             error = raised
         deferred, self._deferred = self._deferred, []
+        # The waiting jobs go first, or `on_done` could start a write that overtakes them. After a
+        # failed sync, only the request to stop (None) does.
         for task in deferred:
             if task is None or error is None:
                 self._jobs.put(task)
