@@ -130,6 +130,7 @@ nav:
   - Internals:
       - internals/architecture.md
       - internals/replication.md
+      - internals/raft.md
       - internals/peers.md
       - internals/healing.md
       - internals/storage.md
