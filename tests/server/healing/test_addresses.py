@@ -251,10 +251,19 @@ def test_a_url_that_was_only_briefly_another_members_is_not_kept(tmp_path):
 
         for member in (a, b):  # the names are right again, and the connections stay
             cluster.links.listen(member.name, member.peer_port)
+        wait_until(lambda: check_cluster(c).startswith("OK"), DEADLINE_S, "a healthy cluster")
 
-        def reports_all_members():
-            words = ["cluster", "status", "--check", "--accept=disk"]
-            status, _, _ = run(words, {"ETCDCTL_ENDPOINTS": c.client_url}, b"", "/")
-            return status == 0
 
-        wait_until(reports_all_members, DEADLINE_S, "a healthy cluster")
+def test_a_connection_to_the_wrong_member_is_not_reused(tmp_path):
+    with Cluster(Kind.ETCDPY, tmp_path, 3, links=True) as cluster:
+        a, b, c = cluster.start().members
+        cluster.links.listen(a.name, b.peer_port)
+        assert "421" in check_cluster(c)
+        cluster.links.listen(a.name, a.peer_port)
+        wait_until(lambda: check_cluster(c).startswith("OK"), DEADLINE_S, "a healthy cluster")
+
+
+def check_cluster(member):
+    words = ["cluster", "status", "--check", "--accept=disk"]
+    _, output, _ = run(words, {"ETCDCTL_ENDPOINTS": member.client_url}, b"", "/")
+    return output.decode()

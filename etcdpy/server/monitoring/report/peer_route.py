@@ -37,7 +37,9 @@ class SampleRoute:
             self._sources.transport.counters.rejected[error.cause] += 1
             # Status 404 is reserved for releases that lack this route.
             status = 403 if error.cause is Cause.UNKNOWN else STATUSES[error.cause]
-            exchange.respond(wire.text(status, f"{error.cause}\n".encode()))
+            rejection = wire.text(status, f"{error.cause}\n".encode())
+            # If the sender has reached the wrong member, it must look the name up again.
+            exchange.respond(rejection._replace(is_closing=True))
         except ValueError as error:
             exchange.respond(wire.text(400, f"{error}\n".encode()))
         else:
