@@ -217,8 +217,14 @@ class FrameReader:
         elif is_valid and not call.is_input_over:
             call.end_input()
         else:
-            self._spend(1)  # a reset that the client provokes must cost as much as its own
-            call.reset(frames.STREAM_CLOSED if call.is_input_over else frames.PROTOCOL_ERROR)
+            self._reject(
+                call, frames.STREAM_CLOSED if call.is_input_over else frames.PROTOCOL_ERROR
+            )
+
+    def _reject(self, call: Call, code: int) -> None:
+        """Reset a stream for the client's fault, which must cost as much as its own reset would."""
+        self._spend(1)
+        call.reset(code)
 
     def _admit_delayed(self, call: Call) -> bool:
         """Date a call back to its arrival. Reject it, and return False, if it is too late."""
@@ -283,7 +289,7 @@ class FrameReader:
     def _handle_part(self, call: Call, flags: int, payload: bytes) -> None:
         """Handle a DATA frame that is not a complete unary request."""
         if call.is_input_over:
-            call.reset(frames.STREAM_CLOSED)
+            self._reject(call, frames.STREAM_CLOSED)
             return
         size = len(payload)
         call.received_bytes += size
@@ -333,6 +339,8 @@ class FrameReader:
         if call is not None:
             if size:
                 call.open_window(size)
+                if call.is_over:  # the window has overflowed, which resets the stream
+                    self._spend(1)
             else:
                 call.reset(frames.PROTOCOL_ERROR)
         elif stream > self.last:
@@ -405,7 +413,7 @@ class FrameReader:
         for at in range(0, len(payload), 6):
             key = int.from_bytes(payload[at : at + 2], "big")
             value = int.from_bytes(payload[at + 2 : at + 6], "big")
-            if sender.is_tls:  # without TLS, etcd ignores invalid values
+            if sender.is_tls and self._server.checks_settings:
                 check_setting(key, value)
             if key == frames.INITIAL_WINDOW_SIZE:
                 # This setting changes the window of every open call.

@@ -57,6 +57,9 @@ class GrpcConfig(NamedTuple):
     #: A client's EOF cancels its calls. That is a proxy's only way to pass the EOF on to a member,
     #: which would otherwise resend the writes of a client that has left.
     cancels_at_eof: bool = False
+    #: Invalid HTTP/2 settings are rejected with TLS. etcd does that only where Go's HTTP server
+    #: carries its gRPC calls: on a member's TLS port that is shared with HTTP.
+    checks_settings: bool = True
 
 
 class ConnectionOwner(Protocol):
@@ -124,6 +127,7 @@ class GrpcServer(SenderGroup):
         "_pinged",
         "_slow_log",
         "cancels_at_eof",
+        "checks_settings",
         "clock",
         "deadlines",
         "has_grpc",
@@ -159,6 +163,7 @@ class GrpcServer(SenderGroup):
         self.owner = owner
         self.methods = grpc.methods
         self.cancels_at_eof = grpc.cancels_at_eof
+        self.checks_settings = grpc.checks_settings
         self.loop = loop
         self.limits = grpc.limits
         self._slow_log = SlowLog(grpc.limits.slow_ns)

@@ -73,6 +73,8 @@ class Servers:
         self._tls = tls
         limits = limits_of(config)
         grpc, port = complete_services(services, _grpc_limits_of(config))
+        if config.listen_client_http_urls:
+            grpc = grpc._replace(checks_settings=False)
         self.local = port.server
         make_gateway = partial(
             LazyGateway,
@@ -147,7 +149,10 @@ def complete_services(
     port = InProcessServer(methods, limits, running_loop())
     for methods_of in (lock_methods, election_methods):
         port.server.add_methods(methods_of(port, is_proxy=is_proxy))
-    return GrpcConfig(port.server.methods, limits, cancels_at_eof=is_proxy), port
+    config = GrpcConfig(
+        port.server.methods, limits, cancels_at_eof=is_proxy, checks_settings=not is_proxy
+    )
+    return config, port
 
 
 def _client_routes(config: Config) -> Routes:

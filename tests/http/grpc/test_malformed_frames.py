@@ -3,13 +3,17 @@
 Source: RFC 9113 sections 5.1, 6 and 8.
 """
 
+import asyncio
+
 import pytest
 
+from etcdpy.http.grpc.server import DEFAULT_GRPC_LIMITS
 from etcdpy.http.http2 import frames
 from etcdpy.http.http2.frames import END_HEADERS, END_STREAM, NO_STREAM, frame
 from etcdpy.http.http2.hpack import literal
 from etcdpy.http.http2.rate_limit import FRAMES_MAX
 from etcdpy.http.sockets.acceptor import CLEARTEXT, ConnectionInfo
+from etcdpy.server.member.servers import complete_services
 from tests.http.grpc.client import Client
 from tests.http.grpc.flooding import CALM, flood, head_of
 from tests.http.grpc.services import CHAT, ECHO, LATE
@@ -109,9 +113,18 @@ def test_malformed_trailers_reset_only_their_stream(info, trailers):
     client.echo()
 
 
-def test_resets_that_a_client_provokes_count_as_a_flood():
+@pytest.mark.parametrize(
+    "provoke",
+    [
+        lambda stream: headers(stream, METHOD),
+        lambda stream: frame(frames.DATA, END_STREAM, stream, bytes(5)) * 2,
+        lambda stream: frames.window_update(stream, frames.WINDOW_MAX),
+    ],
+    ids=["malformed trailers", "DATA after the end", "window overflow"],
+)
+def test_resets_that_a_client_provokes_count_as_a_flood(provoke):
     streams = range(1, 4 * FRAMES_MAX, 2)
-    data = b"".join(head_of(CHAT, n) + headers(n.to_bytes(4, "big"), METHOD) for n in streams)
+    data = b"".join(head_of(LATE, n) + provoke(n.to_bytes(4, "big")) for n in streams)
     client = Client()
     client.server.data_received(data)
     output = b""
@@ -158,3 +171,14 @@ def test_an_invalid_setting_is_rejected_only_with_tls_as_in_etcd(info, key, valu
         client.echo()
     else:
         assert client.goaway[0] == frames.PROTOCOL_ERROR
+
+
+def test_the_grpc_proxy_ignores_an_invalid_setting_even_with_tls():
+    async def complete():
+        config, _ = complete_services({}, DEFAULT_GRPC_LIMITS, is_proxy=True)
+        return config
+
+    client = Client(info=TLS)
+    client.grpc.checks_settings = asyncio.run(complete()).checks_settings
+    client.raw(frames.settings({frames.ENABLE_PUSH: 2}))
+    client.echo()
