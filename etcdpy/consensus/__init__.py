@@ -65,7 +65,7 @@ APPEND               A follower appends the entries if the preceding entry match
                      term becomes a follower. A second leader of the term is ignored. Below feature
                      level 6, where their logs cannot be told apart, it is fatal unless the sender
                      is not in the local configuration. A follower also drops new entries while
-                     `State.is_apply_behind` is true.
+                     `State.is_apply_behind` is true, or if its disk has no room for them.
 APPEND_RESPONSE      The leader advances `match`, commits entries of its own term that a quorum
                      has, and sends more entries if flow control allows. After a rejection it
                      probes at a lower index. Other roles ignore it.

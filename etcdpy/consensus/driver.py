@@ -185,7 +185,7 @@ class Driver:
         """
         if not self._reads.make_room() or self._is_stopped or self._loop is None:
             raise self._rejection()
-        # Skip the queue, unless the current write has stalled: a stuck disk must not look healthy.
+        # Skip the queue, except during a long write, because a stalled disk must not look healthy.
         if self.status.is_current and self._inbox.tick_count < self._config.election_ticks:
             reader.set_result(self.status.applied)
         else:

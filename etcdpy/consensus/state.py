@@ -299,7 +299,7 @@ class State:
         return b"" if make is None else make()
 
     def new_request_id(self) -> int:
-        """Return an ID for a read or a forwarded batch, unique across members and restarts."""
+        """Return an ID for a read or a forwarded batch. A restart is very unlikely to repeat it."""
         self.last_request_id += 1
         return self.last_request_id
 
