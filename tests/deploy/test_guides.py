@@ -26,6 +26,7 @@ from tests.style.blocks import READY, Machine, Process, get_block
 
 pytestmark = pytest.mark.soak
 
+OLDER_RELEASES = "docs/reference/older-releases.md"
 RAISED = "raised the level of the cluster from 8 to 9"
 _SYSTEM_PATH = re.compile(r"(?<=[ =])/(?:etc|opt)/")
 
@@ -151,7 +152,7 @@ def upgrade_and_roll_back(machine: Machine, commit: str, version: str) -> list[H
     for host in hosts:
         host.install("etcdpy-1.0.0-1", ROOT)
         if commit != PREVIOUS:
-            host.follow("upgrade", "echo ETCD_MAX")
+            host.run(get_block(OLDER_RELEASES, "echo ETCD_MAX").text)
         host.follow_released("ln -s")
     first.wait_for_status(f" {__version__} ", 3)
     assert first.follow_released("endpoint health").count("is healthy") == 3
@@ -176,7 +177,7 @@ def test_the_feature_level_of_an_older_release_is_raised_last(machine: Machine) 
     for host in hosts:
         assert RAISED not in host.member.output()
         assert '"version": 8' in first.run("cat infra0/data/etcdpy.format")
-        host.follow("upgrade", "sed -i")
+        host.run(get_block(OLDER_RELEASES, "sed -i").text)
     first.member.wait_for(RAISED)
     assert '"version": 9' in first.run("cat infra0/data/etcdpy.format")
     assert first.run("etcdctl get kept") == "kept\nvalue\n"

@@ -119,7 +119,8 @@ _REASONS = {
             *("systemctl restart", 'backup list "', "snapshot save", "yesterday 14:00"),
         ),
         "docs/guides/undo.md": ("set -a",),
-        "docs/guides/upgrade.md": ("ln -s", "sed -i", "echo"),
+        "docs/guides/upgrade.md": ("ln -s",),
+        "docs/reference/older-releases.md": ("sed -i", "echo"),
         "docs/guides/members.md": ("resize 5", "cluster status", "resize 3"),
     },
 }
