@@ -63,7 +63,7 @@ def write_suite(directory: Path) -> None:
 def test_it_loads_without_etcdpy_and_passes_the_tests_of_the_manual(tmp_path: Path) -> None:
     write_suite(tmp_path)
     (tmp_path / "conftest.py").write_text(CONFTEST)
-    assert "14 passed" in run_pytest(tmp_path, "test_2.py", "test_3.py")
+    assert "15 passed" in run_pytest(tmp_path, "test_2.py", "test_3.py")
 
 
 @pytest.mark.soak
@@ -82,7 +82,7 @@ def test_the_installed_plugin_works_with_other_plugins_and_clients(
     assert "3 passed" in run_pytest(project, "test_1.py", "test_2.py", python=python)
     for marker in ("asyncio", "anyio"):
         (project / f"test_{marker}.py").write_text(ASYNC.format(marker=marker))
-    assert "16 passed" in run_pytest(project, "-n", "2", "--ignore=test_1.py", python=python)
+    assert "17 passed" in run_pytest(project, "-n", "2", "--ignore=test_1.py", python=python)
 
     # pytest warns about a plugin's package that was imported before it started.
     code = "import etcdpy, pytest; raise SystemExit(pytest.main(['-W', 'error', 'test_2.py']))"
