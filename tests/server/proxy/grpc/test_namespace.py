@@ -43,8 +43,8 @@ def test_transactions_are_prefixed_at_every_depth() -> None:
         request.compare.add(key=b"a", target=rpc_pb2.Compare.VALUE, value=b"1")
         response = await proxied.call("KV/Txn", request, rpc_pb2.TxnResponse)
         assert response.succeeded
-        format_event = response.responses[0].response_txn.responses[1].response_range.kvs
-        assert [pair.key for pair in format_event] == [b"a", b"b"]
+        pairs = response.responses[0].response_txn.responses[1].response_range.kvs
+        assert [pair.key for pair in pairs] == [b"a", b"b"]
 
     run(test)
 

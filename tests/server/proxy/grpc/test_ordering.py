@@ -31,15 +31,16 @@ def revisions_of(members: LaggingMembers, reads_count: int) -> list[int]:
     """Return the revision of each read, or -1 if it failed. Each starts at the next member."""
 
     async def run() -> list[int]:
-        ordered, format_event = OrderedCluster(members), []  # type: ignore[arg-type]
+        ordered = OrderedCluster(members)  # type: ignore[arg-type]
+        revisions = []
         for _ in range(reads_count):
             response = await ordered.call(GET, b"")
             is_ok = response.status.is_ok
             assert is_ok or response.status.code == Code.UNAVAILABLE
             header = rpc_pb2.RangeResponse.FromString(response.message).header
-            format_event.append(header.revision if is_ok else -1)
+            revisions.append(header.revision if is_ok else -1)
             members.fail_over_current()
-        return format_event
+        return revisions
 
     return asyncio.run(run())
 
