@@ -314,6 +314,23 @@ def test_a_stopped_member_is_copied(machine: Machine, with_etcdutl: str, with_et
 
 
 @pytest.mark.soak
+@runs("docs/guides/back-up.md", start="make run", delete="etcdctl del", undo="--deleted 3")
+def test_a_deletion_is_undone_on_a_member_from_a_checkout(
+    checkout: Machine, *, start: str, delete: str, undo: str
+) -> None:
+    checkout.serve(f"cd src\n{start}")
+    export, *_, log = delete.splitlines()
+    checkout.run(f"cd src\n{delete}")
+    suggested = checkout.localize(undo.splitlines()[0])
+    wait_until(
+        lambda: checkout.run(f"cd src\n{export}\n{log}").endswith(f"{suggested}\n"),
+        DEADLINE_S,
+        "the shipped deletion",
+    )
+    assert checkout.run(f"cd src\n{export}\n{undo}").endswith("/app/colour\nblue\n")
+
+
+@pytest.mark.soak
 @runs("docs/guides/back-up.md", listing="backup list backups", alone="--data-dir restored.etcd")
 @runs("docs/reference/backups.md", together="backup.key --name infra0")
 def test_a_continuous_backup_is_restored(
