@@ -1,6 +1,7 @@
 """The asyncio driver, which executes the actions that `Pump` returns.
 
-The driver makes no protocol decisions. Only this module, `writer` and `log_reader` use asyncio.
+The driver decides only what needs a clock during a write: that the disk is stalled. Only this
+module, `writer` and `log_reader` use asyncio.
 
 There is no task: one event loop callback processes a batch and starts its write. Input that arrives
 during the write forms the next batch (group commit without a timer). When the write completes, a

@@ -100,7 +100,7 @@ class LeadershipProbe:
         is_from_new_leader = message.term > state.term and (kind is APPEND or kind is _HEARTBEAT)
         if is_from_new_leader:
             if not state.is_member(message.sender):
-                return False
+                return False  # only the core may follow an unknown leader, even for a probe
             announced_term, _ = state.observations.announced_leader
             if message.term > announced_term:
                 state.observations.announced_leader = (message.term, message.sender)

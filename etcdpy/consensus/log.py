@@ -114,7 +114,7 @@ class RaftLog:
         """Return the term at `index`, None if it is compacted or not there yet."""
         newest = self.terms.starts[-1]
         is_in_newest_term = newest.index <= index <= self.last_index
-        # Nearly every call ends here. An entry below `commit` may be compacted, which gives None.
+        # Nearly every call ends here. From `commit` on, no entry can be compacted.
         if is_in_newest_term and index >= self.commit:
             return newest.term
         try:

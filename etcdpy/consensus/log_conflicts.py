@@ -26,8 +26,8 @@ def quarantine_if(
 ) -> bool:
     """Quarantine this member if there is `evidence`; return whether to drop the leader's message.
 
-    A sender outside the local configuration is only ignored, because nothing that an unknown peer
-    sends may take a member out of its cluster.
+    A sender outside the local configuration is only ignored, because an unknown peer's log proves
+    nothing about this cluster's.
     """
     if not evidence:
         return False
@@ -75,7 +75,8 @@ def _other_start(term: int) -> str:
 def _find_committed_conflict(log: RaftLog, index: int, term: int) -> str:
     """Check that the leader's entry (`index`, `term`) fits in with this log's committed entries."""
     starts = log.terms.starts
-    # Compare with the committed entry at `index`, or else with the nearest one whose term is known.
+    # Compare with the committed entry at `index`, or else with the nearest one whose term is known:
+    # the last committed one if `index` is later, or the first in the history if it is earlier.
     nearest = max(min(index, log.commit), starts[0].index)
     own_term = terms.find_term_at(starts, nearest) or 0
     # Terms never decrease along a log. So a higher term is possible only at a later index, and a

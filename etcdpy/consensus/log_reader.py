@@ -36,5 +36,5 @@ class LogReader:
         try:
             entries = reading.result()
         except (FatalError, asyncio.CancelledError):
-            entries = []  # the storage records the error, and the member takes a snapshot instead
+            entries = []  # the storage records the error, and this leader takes a new snapshot
         self._on_read(EntriesRead(request.to, request.low, entries))

@@ -12,10 +12,12 @@ entries without these guards:
 4. A change takes effect only once a commit index that covers it is durable, even if that needs an
    extra write. A member therefore uses the same configuration after a restart.
 
-As a result, the configurations of any two members differ by at most one voter, and any two quorums
-overlap. Guard 4 is for availability. If all remaining members restarted and forgot that a removal
-was committed, they would need a quorum of the old configuration. The removed member has already
-left, so they would tolerate one failure less. Guard 4 does not affect safety: a change is applied
+As a result, the configurations of any two members that can win an election differ by at most one
+voter, so their quorums overlap.
+
+Guard 4 is for availability. If all remaining members restarted and forgot that a removal was
+committed, they would need a quorum of the old configuration. The removed member has already left,
+so they would tolerate one failure less. Guard 4 does not affect safety: a change is applied
 slightly later, and guard 2 holds until then.
 
 Source: Raft (thesis), chapter 4; etcd's reasons for changing when applied.

@@ -181,7 +181,7 @@ HINT_TRANSFER: Final = 1
 HINT_LEADER_CONFIRMED: Final = 1
 HINT_PROBE_RESPONSE: Final = 1
 
-#: The numbers of leadership probes count up from here, and those of read rounds from 0.
+#: The numbers of leadership probes count up from here, and those of read rounds from 1.
 FIRST_PROBE_NUMBER: Final = 1 << 61
 
 
@@ -212,7 +212,7 @@ class Message(NamedTuple):
 
     @property
     def is_commit_only(self) -> bool:
-        """Whether an append only carries the commit index, and gets no response unless rejected."""
+        """Whether an append only carries the commit index, and so usually gets no response."""
         return self.hint == HINT_COMMIT_ONLY
 
     @property

@@ -8,7 +8,7 @@ An append in the PROBE state is called a probe. It has nothing to do with `leade
 
 PROBE and REPLICATE also pause while entries for the member are being read from disk.
 
-PROBE changes to REPLICATE on the first acknowledgement. REPLICATE changes back on a rejection or
+PROBE changes to REPLICATE when the probe is acknowledged. REPLICATE changes back on a rejection or
 when the member is unreachable. Both change to SNAPSHOT when the entries that the member needs are
 compacted. SNAPSHOT changes to PROBE when the transport reports the result, or to REPLICATE when the
 member acknowledges an index from which the log can continue.
@@ -112,7 +112,9 @@ class Progress:
     reservation: Reservation | None = None
     is_recent_active: bool = False  # has responded since the last quorum check
     checked_match: int = 0  # `match` at the last quorum check; see `stalled_disks`
-    is_probe_sent: bool = False  # in PROBE: an append is in flight, so wait
+    # In PROBE, send nothing now. A probe and `pause_until_response` set it. It is cleared when
+    # `match` advances, at a rejection, and when a response shows that the probe should be repeated.
+    is_probe_sent: bool = False
     probe_bytes: int = 0  # in PROBE: the size of the entries in the last probe
     reading: int = 0  # the first index being read from disk for this member, 0 for none
     commit_sent: int = 0  # the highest commit index sent to the member

@@ -5,9 +5,9 @@ A proposal that cannot be appended or forwarded yet waits in a queue.
 There are two guarantees. First, Raft appends a proposal at most once. A forwarded batch is
 addressed to the leader of one term, so other members drop it. It also has a unique ID, so the
 leader drops duplicates. `resending` repeats a client's proposal once it is certain that a leader
-change has lost it. After any other loss, the proposer times out. Second, a queued proposal is
-dropped once its proposer has timed out, so a member without a leader does not save up failed writes
-for the next one.
+change has lost it. After any other loss, the proposer times out. Second, a proposal is
+dropped after the request timeout in a queue, so a member without a leader does not save up failed
+writes for the next one.
 
 A write that has timed out may still take effect, and no time limits that: once it is forwarded or
 appended, nothing withdraws it. If both followers' disks stall, for example, the leader keeps its
@@ -48,7 +48,7 @@ def propose(state: State, datas: Sequence[bytes], *, is_confined: bool = False) 
             _enqueue(state, state.queued, count_max, QueuedProposal(data, until_tick, is_confined))
         return
     # `remember` keeps only the writes of this member's own clients, so it would keep none that a
-    # peer has confined. A sole voter has no successor to resend to, and saves the effort.
+    # peer has confined. A sole voter has no successor, so keeping them is harmless but useless.
     if len(state.voters) > 1 and not is_confined:
         for data in datas:
             resending.remember(state, data, until_tick)

@@ -210,7 +210,7 @@ class Pump:
             actions.append(Persist(ready.hard_state, ready.entries))
             self._apply(actions)
             return
-        self._apply(actions)
+        self._apply(actions)  # this only discards the unfinished entries, and releases reads
         # Entries after the snapshot go into the next WAL write, so this write commits only the
         # snapshot.
         assert ready.hard_state is not None

@@ -55,6 +55,7 @@ def flush(state: State) -> None:
     for member_id, progress in state.progress.items():
         if member_id == state.id:
             continue
+        # `_send_commit` cannot serve a member in PROBE, whose log may not match. A probe can.
         needs_probe = progress.state is PROBE and progress.commit_sent < log.commit
         if needs_probe or progress.next <= log.last_index:
             _send_appends(state, member_id, progress, send_if_empty=needs_probe)
@@ -99,8 +100,8 @@ def _send_append(state: State, to: int, progress: Progress, entries: Sequence[En
         _send_snapshot(state, to, progress)
         return False
     if not entries and progress.next <= log.last_index:
-        is_durable = progress.next < log.offset
-        if is_durable and progress.next < log.first_in_memory:  # it is only on disk
+        is_durable = progress.next < log.offset  # usually false, which saves asking the storage
+        if is_durable and progress.next < log.first_in_memory:
             progress.reading = progress.next
             request = EntriesRequest(to, progress.next, log.first_in_memory)
             state.requests.append(request)
@@ -330,7 +331,7 @@ def accept_leader(state: State, message: Message) -> bool:
 
 def _supersedes_leader(state: State, leader_id: int) -> bool:
     """Return whether to follow `leader_id` instead of the leader already known for this term."""
-    # Nothing that an unknown peer sends may displace a leader, and a member displaces such a peer.
+    # Within a term, an unknown peer displaces no leader, and a member displaces such a peer.
     if not state.is_member(leader_id):
         return False
     if not state.is_leader and not state.is_member(state.leader_id):
@@ -373,7 +374,7 @@ def on_append(state: State, message: Message) -> None:
         if not message.is_commit_only:
             _respond(state, message, last)
         return
-    # The leader recognizes the rejection by the index that it has sent, so nothing is skipped here.
+    # The leader recognizes the rejection by the index that it has sent, which may not be `index`.
     possible_match, match_term = log.find_conflict_by_term(message.index, message.log_term)
     posting.post_append_rejection(state, message, possible_match, match_term)
 

@@ -156,7 +156,7 @@ class State:
         self.promises_confinement = self.config.resend_policy is not None  # whenever it leads
         self.voters: tuple[int, ...] = meta.conf.voters  # ascending; as applied
         self.learners: tuple[int, ...] = meta.conf.learners  # ascending, none also a voter
-        self.removed: set[int] = set(self.config.removed)  # ids are never used again
+        self.removed: set[int] = set(self.config.removed)  # their messages get REMOVED
         self.is_removed = self.id in self.removed
         self.quarantine = self.config.quarantine  # once set, the core ignores all input
         # The last peer whose log did not match without causing a quarantine, and the evidence.

@@ -222,10 +222,9 @@ class Writer:
             if should_try_thread and self._has_idle_time():
                 self._choice.begin_turn()
         self._done(on_done, error)
-        for task in deferred:
+        if error is not None:
             # After a failed sync, no job may touch the files, so each fails without running.
-            if task is not None and error is not None:
-                _, on_job_done = task
+            for _, on_job_done in filter(None, deferred):
                 self._done(on_job_done, error)
 
     def _done(self, on_done: Done, error: Exception | None) -> None:
