@@ -12,7 +12,8 @@
 #   make package    a tarball, a .deb and an .rpm in dist/, with their own Python; needs micromamba
 #   make qualify    everything that a release must pass; it leaves the files to publish in dist/
 #
-# docs/internals/testing.md describes the variables and the other targets, and releasing.md a release.
+# docs/internals/testing.md describes the variables and the other targets, releasing.md a release, and
+# maintenance.md `make audit`, `make locks` and `make version`.
 
 PYTHON ?= python3
 TIER = quick
@@ -35,8 +36,8 @@ ifneq ($(origin PYTHON),file)
 CHOSEN := $(call version_of,$(PYTHON))
 VENV := .venv$(if $(filter-out $(CHOSEN),$(FIRST_VERSION)),-$(CHOSEN))
 endif
-# The Python versions for which `make wheel` looks.
-VERSIONS := 3.11 3.12 3.13 3.14
+# The Python versions for which `make wheel` looks: those in the classifiers.
+VERSIONS := $(shell sed -n 's/.*"Programming Language :: Python :: \(.*\)",/\1/p' pyproject.toml)
 BIN := $(VENV)/bin
 RUN_STAMP := $(VENV)/.ready-to-run
 DEV_STAMP := $(VENV)/.ready-to-develop
@@ -75,6 +76,7 @@ test costs: export GOMAXPROCS := 1
 
 .PHONY: run cluster test costs check bench soak acceptance simulate mutants wheel package locks clean
 .PHONY: figures reference docs schema manifest release qualify simulate-cores compare compatible
+.PHONY: audit version
 
 # A member gets the console, unless a file, a variable or a flag of the user decides that. Other
 # commands, such as ARGS=play, do not have these flags.
@@ -178,7 +180,13 @@ package:
 	@tools/package/build.sh dist
 
 locks:
-	@tools/package/lock.sh
+	@ONLY='$(ONLY)' tools/package/lock.sh
+
+audit: $(DEV_STAMP)
+	@$(BIN)/python -m tools.audit $(ARGS)
+
+version:
+	@$(PYTHON) tools/set_version.py '$(VERSION)'
 
 qualify: $(ACCEPT_STAMP)
 	@$(BIN)/python -m tools.qualify $(ARGS)

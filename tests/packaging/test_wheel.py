@@ -35,11 +35,12 @@ from tests.packaging.user_project import run_examples
 from tests.server.console.requests import send
 from tests.style.blocks import get_block
 from tests.style.files import ROOT, python_files, statements_of
+from tools import pythons
 
 __all__ = ["wheel"]
 
 STATIC = ROOT / "etcdpy/server/console" / "static"
-PYTHONS = ("python3.11", "python3.12", "python3.13", "python3.14")
+PYTHONS = tuple(f"python{version}" for version in pythons.PYTHONS)
 
 
 class SecureInstalledMember(InstalledMember, SecureMember):

@@ -9,18 +9,18 @@ from pathlib import Path
 import pytest
 
 from tests.style.files import ROOT
+from tools.pythons import PYTHONS
 
 DEADLINE_S = 30
-VERSIONS = ("3.11", "3.12", "3.13", "3.14")
 OWN = f"{sys.version_info.major}.{sys.version_info.minor}"
-OTHER = "3.13" if OWN != "3.13" else "3.12"
+OTHER = next(version for version in PYTHONS if version != OWN)
 
 pytestmark = pytest.mark.skipif(shutil.which("make") is None, reason="make is not on PATH")
 
 
 def commands(directory: Path, found: str, *words: str) -> str:
     """Return what `make test` would run if only the `found` versions were installed."""
-    for version in VERSIONS:
+    for version in PYTHONS:
         python = directory / f"python{version}"
         python.write_text(f"#!/bin/sh\necho {version}\nexit {int(version != found)}\n")
         python.chmod(0o755)
@@ -70,3 +70,11 @@ def test_a_member_is_run_from_the_wheel_until_a_source_changes(tmp_path: Path) -
             os.utime(file, (time_s, time_s))
         output = commands(tmp_path / name, "", "run")
         assert (f'/build/wheel-{tag}"; exec ' in output) == (name == "older")
+
+
+def test_the_makefile_and_the_manual_have_the_pythons_of_the_classifiers() -> None:
+    show = ["make", "--silent", "--eval=show: ; @echo $(VERSIONS)", "show"]
+    shown = subprocess.run(show, cwd=ROOT, capture_output=True, text=True, check=True).stdout
+    assert shown.split() == list(PYTHONS)
+    manual = (ROOT / "docs/reference/stability.md").read_text()
+    assert [version for version in PYTHONS if version not in manual] == []

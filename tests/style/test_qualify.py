@@ -180,9 +180,7 @@ def test_exactly_one_part_runs_the_soak_tests_of_each_file():
     assert {path: names for path, names in owners.items() if len(names) != 1} == {}
 
 
-def test_the_parts_match_the_makefile_the_manual_and_the_files():
-    versions = re.findall(r"^VERSIONS := (.+)$", (ROOT / "Makefile").read_text(), re.M)[0].split()
-    assert versions[-1] == parts.NEWEST
+def test_the_parts_match_the_manual_and_the_files():
     assert set(parts.PATCH_PARTS) <= {part.name for part in PARTS}
     manual = (ROOT / "docs/internals/releasing.md").read_text()
     assert [part.name for part in PARTS if f"`{part.name}`" not in manual] == []

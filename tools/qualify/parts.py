@@ -5,9 +5,10 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
 from etcdpy import __version__
+from tools.pythons import PYTHONS
 
-#: The last of `VERSIONS` in the Makefile. CI covers the first.
-NEWEST = "3.14"
+#: CI covers the oldest Python.
+NEWEST = PYTHONS[-1]
 #: Only a part that hangs should reach this: the longest takes about an hour on two slow cores.
 HANG_LIMIT_MINUTES = 240
 #: How long a campaign starts new rounds.
@@ -31,6 +32,7 @@ SKIPS = {
     "no /config/local/log in this etcd": "etcd 3.5 removed the route",
     "this etcd cannot update a directory": "etcd 3.5 lost this v2 behaviour",
     "this etcd's sockets have names like host:port": "a limit of the real etcd",
+    "grpcio-tools has no wheel for this Python": "the test runs in CI, on the oldest Python",
     "lose its term on full links of 16 kbit/s": "network.md states the limit of 128 kbit/s",
 }
 COMPILED_SKIPS = {

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from etcdpy import __version__
+from tools.pythons import PYTHONS
 
 #: A download from conda-forge takes a minute or two.
 _DEADLINE_S = 900
@@ -104,10 +105,8 @@ PREREQUISITES = (
         "IFS=:; for d in $PATH; do $d/etcd --version; done | grep 'etcd Version: 3.4'",
         "apt-get install etcd-server etcd-client, on Debian 12",
     ),
-    _python("3.11"),
-    _python("3.12"),
-    _python("3.13"),
-    _python("3.14", "*-newest"),
+    *map(_python, PYTHONS[:-1]),
+    _python(PYTHONS[-1], "*-newest"),
     Prerequisite(
         "Prometheus",
         ["alerts"],
