@@ -119,6 +119,8 @@ nav:
       - reference/containers.md
       - reference/import.md
       - reference/differences.md
+      - reference/stability.md
+      - reference/older-releases.md
       - reference/proxies.md
       - reference/performance.md
       - reference/messages.md
@@ -143,6 +145,7 @@ nav:
       - internals/formats.md
       - internals/testing.md
       - internals/releasing.md
+      - internals/maintenance.md
       - internals/evidence.md
       - internals/reasons.md
       - internals/simulation.md

@@ -17,6 +17,7 @@ from etcdpy.server.monitoring.metrics.exposition import Kind, Metric
 from etcdpy.server.monitoring.metrics.member import METRICS
 from tests.harness.batching import parametrize_batched
 from tests.harness.monitoring_files import alerts, row_of
+from tests.harness.releases import PREVIOUS, read_released
 from tests.style.files import ROOT
 
 FAMILIES = {metric.name: metric for metric in METRICS}
@@ -175,6 +176,16 @@ def test_the_page_has_rows_for_no_other_metric() -> None:
         re.MULTILINE,
     )
     assert sorted(rows) == sorted(FAMILIES)
+
+
+def test_every_metric_of_the_previous_release_still_exists() -> None:
+    def names_on(page: str) -> set[str]:
+        return set(re.findall(r"^\| `(\w+)` \|", page, re.MULTILINE))
+
+    path = "docs/reference/metrics.md"
+    released = names_on(read_released(PREVIOUS, path).decode())
+    assert len(released) > 100
+    assert released - names_on((ROOT / path).read_text()) == set()
 
 
 def test_each_of_our_default_metrics_is_on_the_dashboard_or_listed_as_a_detail() -> None:
