@@ -285,9 +285,17 @@ class Raft:
             return True
         if state.is_append_due or self._must_persist() or _has_soft_state_changed(state):
             return True
-        if state.log.has_committed or reads.is_flush_due(state) or proposals.is_flush_due(state):
+        # Here and in `ready`, the test before each call only saves that call when it has nothing to
+        # do. In pure Python, that is 2 % of the CPU time of a PUT on three members.
+        log = state.log
+        if log.applying < log.commit and log.has_committed:
             return True
-        return election.is_alone(state)
+        if state.reads_waiting and reads.is_flush_due(state):
+            return True
+        has_proposals = state.queued or state.queued_changes or state.unsettled
+        if has_proposals and proposals.is_flush_due(state):
+            return True
+        return len(state.voters) == 1 and election.is_alone(state)
 
     def ready(self) -> Ready:
         """Return the state to persist and the messages to send in this round.
@@ -295,12 +303,14 @@ class Raft:
         If the result has `must_persist` set, call `persisted` before calling this method again.
         """
         state = self.state
-        if election.is_alone(state):
+        if len(state.voters) == 1 and election.is_alone(state):
             election.campaign(state)
-        proposals.flush(state)
-        has_round_started = reads.flush(state)
-        if has_round_started:
-            replication.send_heartbeats(state)
+        if state.queued or state.queued_changes or state.unsettled:
+            proposals.flush(state)
+        if state.reads_waiting:
+            has_round_started = reads.flush(state)
+            if has_round_started:
+                replication.send_heartbeats(state)
         if state.is_append_due:
             replication.flush(state)
         return Ready(state, self._must_persist())

@@ -41,7 +41,7 @@ def propose(state: State, datas: Sequence[bytes], *, is_confined: bool = False) 
     With `is_confined`, they are dropped if they are still queued when this leader steps down.
     """
     until_tick = state.ticks + state.config.queued_ticks_max
-    would_overtake = bool(state.queued) or resending.is_holding(state)
+    would_overtake = state.queued or (state.unsettled and resending.is_holding(state))
     if would_overtake or not _may_append(state) or not state.log_room.fits(datas):
         count_max = state.config.queued_count_max - len(state.unsettled)
         for data in datas:

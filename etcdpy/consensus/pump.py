@@ -114,16 +114,13 @@ class Pump:
 
     def __init__(self, core: Raft) -> None:
         self.core = core
-        self._persisting: Ready | None = None
+        self._persisting: Ready | None = None  # the one for which `persisted` is still due
+        # Whether there is one. This is no property, because the driver reads it often.
+        self.is_persisting = False
         self._reads: list[ReadState] = []  # reads whose index is known but not yet applied
         # Entries handed out but not yet applied. Between batches, the first one is in progress.
         self._applying: Sequence[Entry] = ()
         self._is_blocked = False  # as the applier last reported
-
-    @property
-    def is_persisting(self) -> bool:
-        """Whether the caller still has to call `persisted`."""
-        return self._persisting is not None
 
     @property
     def has_work(self) -> bool:
@@ -167,6 +164,7 @@ class Pump:
             return actions
         self._persist(ready, actions)
         self._persisting = ready
+        self.is_persisting = True
         return actions
 
     def persisted(self, *, must_apply: bool = True) -> list[Action]:
@@ -178,6 +176,7 @@ class Pump:
         ready = self._persisting
         assert ready is not None
         self._persisting = None
+        self.is_persisting = False
         self.core.persisted(ready)
         actions: list[Action] = []
         # `_applying` holds the unfinished entries, if any. The next `begin` returns those.
