@@ -27,6 +27,7 @@ from tests.style.blocks import READY, Machine, Process, get_block
 pytestmark = pytest.mark.soak
 
 OLDER_RELEASES = "docs/reference/older-releases.md"
+BUILD = f"etcdpy-{__version__.partition('.dev')[0]}-1"  # as the guide names it
 RAISED = "raised the level of the cluster from 8 to 9"
 _SYSTEM_PATH = re.compile(r"(?<=[ =])/(?:etc|opt)/")
 
@@ -88,7 +89,7 @@ class Host:
         page = self._root / "upgrade.md"
         page.write_bytes(read_released(WITHOUT_RESTART, "docs/guides/upgrade.md"))
         text = get_block(str(page), fragment).text
-        return self.run(text.replace("etcdpy-0.7.0-1", "etcdpy-1.0.0-1"))
+        return self.run(text.replace("etcdpy-0.7.0-1", BUILD))
 
     def wait_for_status(self, text: str, count: int = 1) -> None:
         wait_until(
@@ -150,7 +151,7 @@ def upgrade_and_roll_back(machine: Machine, commit: str, version: str) -> list[H
     first.run("etcdctl put kept value")
     first.follow_released("snapshot save")
     for host in hosts:
-        host.install("etcdpy-1.0.0-1", ROOT)
+        host.install(BUILD, ROOT)
         if commit != PREVIOUS:
             host.run(get_block(OLDER_RELEASES, "echo ETCD_MAX").text)
         host.follow_released("ln -s")

@@ -400,9 +400,10 @@ def test_a_folder_of_a_newer_release_is_left_alone(folder):
     init(folder, "db1")
     record = folder / ".generated/version"
     assert record.read_text() == f"{__version__}\n"
-    record.write_text("0.100.0\n")
+    newer = f"{__version__.partition('.')[0]}.100.0"
+    record.write_text(f"{newer}\n")
     before = files_in(folder)
     code, output = try_init(folder, "db2")
-    assert (code, "etcdpy 0.100.0 has written" in output, files_in(folder)) == (1, True, before)
+    assert (code, f"etcdpy {newer} has written" in output, files_in(folder)) == (1, True, before)
     record.write_text("0.7.9\n")
     init(folder, "db2")
