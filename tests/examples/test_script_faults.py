@@ -130,10 +130,13 @@ def test_renewals_outlast_a_signal_to_the_group(machine: Reader, name: str) -> N
     machine.define("curl() { [ ! -e sent ] || touch renewed; [ ! -s log ] || touch guarded; }")
     # The kernel discards TTIN and TTOU for an orphaned group, so the script gets one from bash.
     start = "sh 'my bin'/lock.s? /l sh job.sh & until [ -e guarded ]; do sleep 0.05; done"
-    finish = "touch sent; until [ -e done ]; do sleep 0.05; done; kill -CONT -$!"
+    # An orphaned job stays a zombie below a test process that adopts it, and renewals would go on.
+    finish = "touch sent; until [ -e done ]; do sleep 0.05; done; kill -KILL -$!"
     (machine.directory / "run.sh").write_text(f"set -m; {start}; kill -{name} -$!; {finish}")
-    machine.cron("ulimit -c 0; bash run.sh")
+    script = machine.cron("ulimit -c 0; bash run.sh")
     machine.wait_for_file("renewed", "")
+    (machine.directory / "done").touch()
+    script.finish()
 
 
 def test_inherited_job_control_does_not_release_the_lock(machine: Reader) -> None:
