@@ -238,7 +238,6 @@ def test_a_transaction_that_arrives_after_the_failure_creates_no_key(server, con
 
 
 @pytest.mark.soak
-@pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
 def test_a_forked_child_does_not_release_the_parents_lock(server, name):
     with etcdpy.Client(server.client_url) as client, client.lock(name):
         if not (child := os.fork()):

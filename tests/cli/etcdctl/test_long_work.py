@@ -22,7 +22,6 @@ from tests.harness.process import Member, wait_until
 pytestmark = [
     pytest.mark.filterwarnings("ignore::ResourceWarning"),
     pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning"),
-    pytest.mark.filterwarnings("ignore::DeprecationWarning"),  # about forking while threads run
 ]
 
 

@@ -4,7 +4,6 @@ import asyncio
 import os
 import socket
 import ssl
-import warnings
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
 
@@ -213,7 +212,7 @@ def test_the_pool_is_usable_after_a_keyboard_interrupt(echo):
 
 
 def test_a_forked_child_leaves_the_connections_of_its_parent_alone(echo):
-    with pool_for(echo.address) as pool, warnings.catch_warnings(action="ignore"):
+    with pool_for(echo.address) as pool:
         assert pool.call(GET, b"parent", timeout_s=DEADLINE_S).status.is_ok
         if (pid := os.fork()) == 0:
             code = 1

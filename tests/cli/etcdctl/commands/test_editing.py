@@ -19,7 +19,6 @@ from tests.harness.process import Member
 pytestmark = [
     pytest.mark.filterwarnings("ignore::ResourceWarning"),
     pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning"),
-    pytest.mark.filterwarnings("ignore::DeprecationWarning"),  # about forking while threads run
 ]
 
 Ctl = Callable[..., str]

@@ -21,7 +21,7 @@ from tests.harness.deadlines import DEADLINE_S
 from tests.harness.kubernetes_objects import ACTIVE, TERMINATING
 from tests.harness.process import Kind, Member, wait_until
 
-pytestmark = [*LEAVES_SOCKETS, pytest.mark.filterwarnings("ignore::DeprecationWarning")]
+pytestmark = LEAVES_SOCKETS
 
 LIMITS = ("--max-txn-ops=4", "--max-request-bytes=20000")
 LEASE_GONE = "skipped: its lease has expired or was revoked; see --without-lease"
