@@ -8,7 +8,7 @@ from typing import NamedTuple
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from etcdpy.http.tls.certificates import describe_host_mismatch
-from etcdpy.http.tls.chains import TrustStore
+from etcdpy.http.tls.chains import Chain, TrustStore
 from etcdpy.http.tls.x509 import KeyUsage, parse_certificate
 
 NOW_S = 1_800_000_000
@@ -37,6 +37,18 @@ class Case(NamedTuple):
 
     def our_verdict(self) -> str:
         """Return `ok`, or why our verifier rejects the chain."""
+        try:
+            leaf = self._verify()[0]
+        except OSError as error:
+            return str(error)
+        return (self.host and describe_host_mismatch(leaf.names, self.host)) or "ok"
+
+    def with_only_our_chain(self) -> "Case":
+        """Return the case without the certificates that our valid chain does not use."""
+        chain = [certificate.der for certificate in self._verify()]
+        return Case(chain[:-1] or chain, chain[-1:], self.host)
+
+    def _verify(self) -> Chain:
         roots = []
         for der in self.trusted:
             try:
@@ -44,11 +56,7 @@ class Case(NamedTuple):
             except ValueError:
                 continue
         store = TrustStore(roots, KeyUsage.SERVER if self.host else KeyUsage.CLIENT)
-        try:
-            leaf = store.verify(tuple(self.presented), NOW_S).chain[0]
-        except OSError as error:
-            return str(error)
-        return (self.host and describe_host_mismatch(leaf.names, self.host)) or "ok"
+        return store.verify(tuple(self.presented), NOW_S).chain
 
 
 def encode(tag: int, *parts: bytes) -> bytes:

@@ -9,6 +9,7 @@ import subprocess
 import time
 from collections import Counter
 from contextlib import suppress
+from itertools import permutations
 from pathlib import Path
 from random import Random
 
@@ -36,13 +37,25 @@ def damaged(random: Random, der: bytes) -> bytes:
 
 
 def makes_go_loop(case: Case) -> bool:
-    """Go adds a CA with the leaf's name and key again and again, and may miss a valid chain."""
-    leaf, *others = map(parse_certificate, case.presented)
+    """Return whether Go may use up its signature checks on one CA, and so miss a valid chain.
+
+    It adds a self-issued CA again and again, if the chain already has a certificate with that name
+    and key, and only one of the two has alternative names.
+    """
     return any(
-        (each.issuer, each.subject, each.public_key)
-        == (leaf.subject, leaf.subject, leaf.public_key)
-        for each in others
+        (twin.issuer, twin.subject, twin.public_key) == (one.subject, one.subject, one.public_key)
+        and bool(twin.alternative_names) != bool(one.alternative_names)
+        for one, twin in permutations(map(parse_certificate, case.presented), 2)
     )
+
+
+def ask_go(verifier: subprocess.Popen[str], case: Case) -> str:
+    request = case._asdict() | {"now": NOW_S}
+    line = json.dumps(request, default=lambda der: base64.b64encode(der).decode())
+    print(line, file=verifier.stdin, flush=True)
+    verdict = verifier.stdout.readline().strip()
+    assert verdict, "the Go program has exited"
+    return verdict
 
 
 def test_damaged_der_raises_only_our_own_errors(tmp_path: Path) -> None:
@@ -87,14 +100,12 @@ def test_we_accept_the_same_chains_as_go(tmp_path: Path) -> None:
         while time.monotonic() < end_s:
             label = f"{seed} {counts.total()}"
             case = Generator(label).case()
-            request = case._asdict() | {"now": NOW_S}
-            line = json.dumps(request, default=lambda der: base64.b64encode(der).decode())
-            print(line, file=it.stdin, flush=True)
             ours = case.our_verdict()
-            theirs = it.stdout.readline().strip()
-            assert theirs, "the Go program has exited"
+            theirs = ask_go(it, case)
+            if ours == "ok" and theirs != "ok" and makes_go_loop(case):
+                theirs = ask_go(it, case.with_only_our_chain())
             counts[theirs == "ok"] += 1
-            if (ours == "ok") != (theirs == "ok") and not (ours == "ok" and makes_go_loop(case)):
+            if (ours == "ok") != (theirs == "ok"):
                 differences[label] = f"ours: {ours[:90]}; Go: {theirs}"
     print(f"{version}, seed {seed}: {counts.total()} chains, {counts[True]} valid", flush=True)
     shown = "\n".join(f"Generator({key!r}): {text}" for key, text in differences.items())
@@ -112,6 +123,7 @@ def test_we_accept_the_same_chains_as_go(tmp_path: Path) -> None:
         ("1 2112", True),  # nor is it excluded by one
         ("2 2698", True),  # an excluded mailbox does not exclude a wildcard domain
         ("2 5290", True),  # a URI with only a port
+        ("0d9a5024 761", True),  # Go finds the valid chain only without the CAs on which it loops
     ],
 )
 def test_chains_on_which_we_once_differed_from_go(seed: str, is_valid: bool) -> None:
