@@ -258,6 +258,9 @@ def test_the_production_cluster_of_the_manual_of_0_5_0(
 
     last, check = services[2], get_block(page, "cluster status").text
     profile = check.splitlines(keepends=True)[0]
+    # The leader stores the size at its next tick, up to half a second after the members are ready.
+    status = f"{profile}etcdctl cluster status"
+    last.wait_until(lambda: "no fixed size" not in run(last, status), "the cluster's size")
     assert "size 3, 3 voting" in (output := run(last, check))
     assert output.count("is healthy") == 3
     assert "hello" in run(last, f"{profile}etcdctl --endpoints https://10.0.1.11:2379 get greeting")
