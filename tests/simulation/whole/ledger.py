@@ -5,11 +5,13 @@ transaction. The markers show which disks have a write, and the keys show its hi
 
 1. The product never destroys the last copy of an acknowledged write. People and hardware may.
 2. A member never serves a write without those that came before it, except after a salvage.
-3. A history loses acknowledged writes only after an act that begins another one.
+3. A history loses acknowledged writes only after an act that begins another one, or if the damage
+   to a write's last copy looks like a torn write.
 4. An empty history begins only if its members have met no member with data.
 """
 
 import re
+import signal
 from base64 import b64decode, b64encode
 from collections import Counter
 from collections.abc import Callable, Iterator
@@ -22,6 +24,8 @@ from tests.simulation.whole.system.kernel import KERNEL, Process
 from tests.simulation.whole.violation import fail
 
 _MARKER = re.compile(rb"~W(\d{6})~")
+#: For this long, a crash leaves no proof that the log's last record was complete.
+_UNPROVEN_S = 1.0
 
 
 def _encode(text: str) -> str:
@@ -46,6 +50,12 @@ def find_markers(data: bytes) -> list[int]:
     return [found.start() for found in _MARKER.finditer(data)]
 
 
+def find_last_write(segments: dict[str, bytes]) -> int:
+    """Return the number of the last write in a log, or 0."""
+    numbers = [found for path in sorted(segments) for found in _MARKER.findall(segments[path])]
+    return int(numbers[-1]) if numbers else 0
+
+
 class Ledger:
     def __init__(self, list_machines: Callable[[], list[Node]]):
         self.writes: dict[int, Write] = {}
@@ -54,6 +64,7 @@ class Ledger:
         self.served_s: dict[Process, list[float]] = {}  # when each has served a quorum's data
         self._list_machines = list_machines
         self._outvoted: set[int] = set()  # writes that a rollback has left without a majority
+        self._torn: set[int] = set()  # writes whose damage looks like a torn write
         self._forgotten: dict[Node, set[int]] = {}  # the writes that an old copy still lacks
         self._members: list[Node] = []  # at the last rollback
         self._numbers = count(1)
@@ -92,7 +103,8 @@ class Ledger:
                 fail(f"{node} serves write {number} without the earlier {sorted(lacking)}")
         newest_s = max((self.writes[one].acknowledged_s for one in served & known), default=0.0)
         if newest_s > self._forked_s:
-            later = [one for one in known - served if served & known <= self.writes[one].earlier]
+            missing = known - served - (self._torn & self.given_up)
+            later = [one for one in missing if served & known <= self.writes[one].earlier]
             if later:
                 fail(f"{node} serves a history without its acknowledged writes {sorted(later)}")
         if known and not served and node.name in self.informed and not self._salvaged_s:
@@ -127,6 +139,20 @@ class Ledger:
         if forgotten := set().union(*self._forgotten.values()):
             self._outvoted |= forgotten & self._find_without_majority()
         self._give_up_tails()
+
+    def note_damaged_tail(self, node: Node, number: int) -> bool:
+        """Note damage to the last write in a log, and return whether it looks like a torn write.
+
+        The member then keeps its vote, so the history may go on without that write if no copy is
+        left. guarantees.md states this limit.
+        """
+        write, process = self.writes.get(number), node.process
+        if write is None or process is None or process.exit_code != -signal.SIGKILL:
+            return False
+        if abs(process.ended_s - write.acknowledged_s) > _UNPROVEN_S:
+            return False
+        self._torn.add(number)
+        return True
 
     def note_rollback(self, node: Node, members: list[Node]) -> None:
         self.note_fork()

@@ -7,7 +7,7 @@ from tests.simulation.whole.ledger import markers_on
 from tests.simulation.whole.node import DATA, Node
 from tests.simulation.whole.system.kernel import KERNEL
 from tests.simulation.whole.violation import fail
-from tests.simulation.whole.world import PATIENCE_S, POLL_S, Mode, World
+from tests.simulation.whole.world import PATIENCE_S, POLL_S, Mode, World, initial_cluster
 
 #: The cluster has settled if no member has changed its role for this long.
 SETTLE_S = 12.0
@@ -26,7 +26,10 @@ RESTORE = re.compile(r"--if-empty=restore")
 RESTART = re.compile(r"each machine that may have data .* restart this member")
 #: Of forced members that have removed each other. `_rebuild` picks the one with the most data.
 CHOOSE = re.compile(r"stop all members, and continue with one of them")
-REMEDIES = (RESTORE, SALVAGE, REPLACE, EMPTY, UPDATE, RECOVER, RESTART, CHOOSE)
+#: Of a backup that both a recovered cluster and its old majority have written to.
+TIMELINE = re.compile(r"choose one with --timeline")
+REMEDIES = (RESTORE, SALVAGE, REPLACE, EMPTY, UPDATE, RECOVER, RESTART, CHOOSE, TIMELINE)
+LISTED_TIMELINE = re.compile(r"(\S+): from revision \d+ at \S+ to revision (\d+)")
 HIDDEN = re.compile(r"member ([0-9a-f]+) is connected to .* or stop it")
 MUST_NOT_RUN = re.compile(r"Make sure that (.+) cannot run with the old data")
 
@@ -48,6 +51,8 @@ async def restore_service(world: World) -> None:
                 world.note("restart to forget a retired machine", node)
                 await node.stop()
                 node.start()
+        elif asking := [node for node in complaints if TIMELINE.search(complaints[node])]:
+            await _restore_timeline(world, asking[0], complaints[asking[0]])
         else:
             await _rebuild(world, complaints)
     fail(f"the remedies do not work: {complaints}")
@@ -181,6 +186,24 @@ async def _salvage(world: World, node: Node) -> str | None:
     if code not in (0, 1) and node.files(r"data/member/log/"):
         fail(f"{node} cannot be salvaged: {output}")
     return file if code in (0, 1) else None
+
+
+async def _restore_timeline(world: World, node: Node, complaint: str) -> None:
+    """Restore the timeline with the highest revision, at the member that asks for a choice."""
+    timeline, _ = max(LISTED_TIMELINE.findall(complaint), key=lambda found: int(found[1]))
+    world.note("a timeline is chosen", node, timeline)
+    await node.stop()
+    world.wipe(node)
+    world.ledger.note_fork()
+    code, output = await node.run(
+        *("restore", node.flags["backup_url"], f"--timeline={timeline}", f"--data-dir={DATA}"),
+        f"--name={node.name}",
+        f"--initial-advertise-peer-urls={node.peer_url}",
+        f"--initial-cluster={initial_cluster([node])}",
+    )
+    if code != 0:
+        fail(f"the restore of timeline {timeline} on {node} failed: {output}")
+    node.start()
 
 
 async def _rebuild(world: World, complaints: dict[Node, str]) -> None:

@@ -31,6 +31,11 @@ async def _find_id(world: World, helper: Node, node: Node) -> str:
     return next((one["ID"] for one in members if node.peer_url in one["peerURLs"]), "")
 
 
+async def _list_ids(world: World) -> set[str]:
+    members = await world.retry(lambda: world.list_members(world.nodes[0]), "list the members")
+    return {one["ID"] for one in members}
+
+
 def _list_all(world: World) -> None:
     """Keep the flags up to date, as the guides say. Without `--join`, only where that is a must."""
     world.founders = [*world.nodes]
@@ -113,8 +118,15 @@ async def add_voter(world: World) -> None:
     world.size += 1
     await operator.add(world, _add_machine(world), voters[0])
     await expect_voters(world, "after member add")
-    if world.mode is Mode.JOIN:
-        await (repair(world) if world.random.random() < 0.6 else _resize(world, world.size, []))
+    if world.mode is not Mode.JOIN:
+        return
+    if world.random.random() < 0.6:
+        old_ids = await _list_ids(world)
+        await repair(world)
+        if await _list_ids(world) != old_ids:
+            return
+        world.note("a resize after a repair in place")  # only a replacement adjusts the size
+    await _resize(world, world.size, [])
 
 
 async def replace_machine(world: World) -> None:

@@ -14,7 +14,7 @@ from pathlib import Path
 
 from tests.simulation.ages import draw_age
 from tests.simulation.whole import product
-from tests.simulation.whole.ledger import Ledger, find_markers, markers_on
+from tests.simulation.whole.ledger import Ledger, find_last_write, find_markers, markers_on
 from tests.simulation.whole.node import DATA, Node
 from tests.simulation.whole.system.bucket import BUCKET
 from tests.simulation.whole.system.disks import Disk
@@ -264,8 +264,11 @@ class World:
     def damage_log(self, node: Node) -> None:
         self.note("damaged log", node)
         node.kill()
+        segments = node.files(r"data/member/log/.*\.segment$")
+        if self.ledger.note_damaged_tail(node, find_last_write(segments)):
+            self.counts["damage that looks like a torn write"] += 1
         with self.ledger.destroying():
-            for path, data in node.files(r"data/member/log/.*\.segment$").items():
+            for path, data in segments.items():
                 if used := len(data.rstrip(b"\0")):
                     node.disk.flip(path, (find_markers(data) or [used - 1])[-1])
 

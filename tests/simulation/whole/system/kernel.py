@@ -130,6 +130,7 @@ class Process:
         self.machine = machine
         self.pid = next(KERNEL.numbers)
         self.exit_code: int | None = None
+        self.ended_s = 0.0
         self.descriptors = {}
         self.signal_handlers: dict[int, Callable[[], object]] = {}
         self.output: list[str] = []
@@ -143,6 +144,7 @@ class Process:
         if self.exit_code is not None:
             return
         self.exit_code = exit_code
+        self.ended_s = KERNEL.now
         self.machine.processes.remove(self)
         for opened in [*self.descriptors.values()]:
             opened.close()
