@@ -10,7 +10,7 @@ from etcdpy.store.damage import RepairKind
 
 
 class TornTail(NamedTuple):
-    """An incomplete last frame that was truncated from the WAL. It was never acknowledged."""
+    """An invalid last frame, after the recorded durable end, that was truncated from the WAL."""
 
     path: str
     offset: int  # where the file now ends
