@@ -221,6 +221,19 @@ def former_page(tmp_path: Path) -> str:
     return str(tmp_path / "page.md")
 
 
+def _check_the_permissions(run, certify: str, address: str) -> None:
+    """Check that only the page's user `app` may write, and only in its own directory."""
+
+    def put(user: str, key: str) -> str:
+        script = f"cd etcdpy-secrets; {certify}certify {user} {user} extendedKeyUsage=clientAuth\n"
+        script += f"curl -s --cacert ca.pem --cert {user}.pem --key {user}-key.pem -XPUT"
+        return run(f"{script} https://{address}:2379/v2/keys{key}")
+
+    assert '"action":"set"' in put("app", "/services/web/a")
+    assert '"errorCode":110' in put("app", "/other")
+    assert '"errorCode":110' in put("stranger", "/services/web/a")
+
+
 def test_the_production_cluster_of_the_manual_of_0_5_0(
     network_with_users: Network, user_id: int, former_page: str
 ) -> None:
@@ -282,15 +295,7 @@ def test_the_production_cluster_of_the_manual_of_0_5_0(
     trial += f"curl -fsS $app 'https://{last.address}:2379/v2/keys/config?recursive=true'"
     assert "workers=8\n" in run(services[0], trial)
     assert "/config/workers\n" in run(last, profile + get_block(page, "ETCDCTL_API=2").text)
-
-    def put(user: str, key: str) -> str:
-        script = f"cd etcdpy-secrets; {certify}certify {user} {user} extendedKeyUsage=clientAuth\n"
-        script += f"curl -s --cacert ca.pem --cert {user}.pem --key {user}-key.pem -XPUT"
-        return run(services[0], f"{script} https://{last.address}:2379/v2/keys{key}")
-
-    assert '"action":"set"' in put("app", "/services/web/a")
-    assert '"errorCode":110' in put("app", "/other")
-    assert '"errorCode":110' in put("stranger", "/services/web/a")
+    _check_the_permissions(lambda script: run(services[0], script), certify, last.address)
     for fragment in ("role add", "etcdctl auth enable"):
         output = run(last, profile + get_block(page, fragment).text)
     assert "Authentication Enabled" in output
