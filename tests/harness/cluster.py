@@ -346,6 +346,7 @@ class Cluster:
         url = member.advertised_peer_url
         self.request_any("POST", "/v2/members", {"peerURLs": [url]}, through=through, also=(409,))
         self.configure_join(member, through=through)
+        self._wait_until_listed(member, through or self.running)
         return member
 
     def configure_join(
@@ -357,6 +358,24 @@ class Cluster:
         member.state = "existing"
         self.members.append(member)
         self.identify(through=through)
+
+    def _wait_until_listed(self, joining: ClusterMember, peers: Sequence[ClusterMember]) -> None:
+        """Wait until all `peers` have applied the addition of `joining`.
+
+        As in etcd, a new member exits if it gets the member list from a peer that still lacks it.
+        """
+
+        def is_listed_by(member: ClusterMember) -> bool:
+            response = member.probe("/v2/members")
+            if response is None or response.status != 200:
+                return False
+            return any(listed["id"] == joining.id for listed in response.json()["members"])
+
+        wait_until(
+            lambda: all(map(is_listed_by, peers)),
+            DEADLINE_S,
+            f"all members list {joining.name}",
+        )
 
     def remove(
         self, member: ClusterMember, *, through: Sequence[ClusterMember] | None = None
