@@ -40,6 +40,21 @@ function call(method, ...words) {
   });
 }
 
+function countWatchers() {
+  return new Promise((resolve, reject) => {
+    etcd.raw("GET", "v2/stats/store", null, {}, (error, body) => {
+      if (error) reject(error);
+      else resolve(body.watchers);
+    });
+  });
+}
+
+// A watch reports the index at which it began, so the change must not overtake it.
+async function waitForWatcher() {
+  let count = 0;
+  while (count === 0) count = await countWatchers();
+}
+
 // Reports the first event of a watcher, after running `act` to cause it.
 function watched(name, watcher, event, act) {
   return new Promise((resolve) => {
@@ -48,7 +63,7 @@ function watched(name, watcher, event, act) {
       told(`${name}: ${event}`, null, body, headers);
       resolve(body);
     });
-    act();
+    waitForWatcher().then(act);
   });
 }
 
