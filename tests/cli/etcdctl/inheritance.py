@@ -16,11 +16,11 @@ STARTERS = {
     "exec-watch": ("2", ["exec-watch", "--after-index=1", "--"], ["/k"]),
 }
 #: As under cron, with nohup, a lower limit and flock's descriptor.
-#: A test run in the background ignores SIGQUIT, which Go does not pass on to its children.
+#: A test run in the background ignores SIGINT and SIGQUIT, which etcdctl resets for its command.
 _CALLER = (
     "sh",
     "-c",
-    'trap "" HUP; ulimit -Ss 4000; exec env -i --default-signal=QUIT "$@" 9</dev/null',
+    'trap "" HUP; ulimit -Ss 4000; exec env -i --default-signal=INT,QUIT "$@" 9</dev/null',
     "sh",
 )
 
