@@ -19,6 +19,7 @@ from tests.deploy.releasing import BUILD_DEADLINE_S, commit, make_release
 from tests.harness.process import ROOT
 from tests.style.blocks import READY, get_block
 from tools import release
+from tools.pythons import PYTHONS
 
 NAME = f"etcdpy_server-{__version__}"
 #: The Dockerfile compiles with the command that `make release PYTHON=python3` runs.
@@ -192,8 +193,7 @@ def test_each_compiled_wheel_serves_on_its_python_and_needs_nothing_from_this_ma
     assert wheels
     if os.environ.get("ETCDPY_DIST"):
         # `make wheel` passes over a Python that does not work, but a release needs them all.
-        supported = re.search(r"^VERSIONS := (.*)", (ROOT / "Makefile").read_text(), re.M)[1]
-        tags = [f"cp{version.replace('.', '')}" for version in supported.split()]
+        tags = [f"cp{version.replace('.', '')}" for version in PYTHONS]
         assert [wheel.name.split("-")[2] for wheel in wheels] == tags
     for wheel in wheels:
         oldest_glibc = min(map(int, re.findall(r"manylinux_2_(\d+)", wheel.name)))
