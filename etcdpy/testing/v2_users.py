@@ -6,12 +6,10 @@ from base64 import b64encode
 from collections.abc import Mapping, Sequence
 from contextlib import closing, suppress
 from http.client import HTTPConnection, HTTPSConnection
-from typing import Any, Final
+from typing import Any
 from urllib.parse import quote, urlsplit
 
 from etcdpy.client.admin.auth_calls import Access
-
-_GUEST: Final = "guest"
 
 
 class V2Users:
@@ -37,8 +35,8 @@ class V2Users:
             return
         roles = []
         if access_by_prefix is not None:
-            # The role `guest` would give its permissions to clients without a login.
-            role = f"{name}-user" if name == _GUEST else name
+            # Without the suffix, a user `guest` would give its access to clients without a login.
+            role = f"{name}-user"
             keys = {kind: _patterns_for(kind, access_by_prefix) for kind in ("read", "write")}
             self._put(f"roles/{role}", {"role": role, "permissions": {"kv": keys}})
             roles.append(role)

@@ -170,6 +170,16 @@ def test_users_have_the_same_passwords_and_permissions_in_v2() -> None:
             assert response.status == status, (login, method, key)
 
 
+def test_no_two_users_share_a_v2_role() -> None:
+    users = {"guest": "secret", "guest-user": "secret"}
+    with Etcd(users=users, permissions={"guest": {"/app/": "read"}}) as etcd:
+        for name, status in (("guest", 401), ("guest-user", 201)):
+            headers = {"Authorization": basic(f"{name}:secret")}
+            with Connection(etcd.client_url) as connection:
+                response = connection.request("PUT", "/v2/keys/app/a", None, headers)
+            assert response.status == status, name
+
+
 @pytest.mark.parametrize(
     ("options", "status"),
     [
