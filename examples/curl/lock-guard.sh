@@ -23,10 +23,17 @@ job_groups() (  # prints -ID for each group that has a process other than a zomb
     cat /proc/[0-9]*/stat | LC_ALL=C sed -n "s/.*) [^Z] [0-9]* \([0-9]*\) $lock_job .*/-\1/p" | sort -u
 )
 has_groups() { ! lock_groups=$(job_groups) || [ -n "$lock_groups" ]; }
+find_zombies() { cat /proc/[0-9]*/stat | LC_ALL=C grep ") Z [0-9]* $lock_job "; }  # in the first group
+has_unseen_process() {  # every search can miss a job that keeps replacing itself with a child
+    kill -0 "-$lock_job" || return
+    # That test misses nothing, but it also counts zombies, which stay in a container without init.
+    lock_zombies=$(find_zombies) || return 0
+    has_groups || [ "$lock_zombies" != "$(find_zombies)" ]
+}
 running() {
     is_id_reused && return 1
     # One search finds nothing if a process starts a child and exits meanwhile.
-    kill -0 "$lock_job" || has_groups || has_groups
+    kill -0 "$lock_job" || has_groups || has_groups || has_unseen_process
 } 2>/dev/null
 terminate_job() {
     running || return

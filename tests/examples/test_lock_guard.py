@@ -167,6 +167,34 @@ def test_a_process_that_starts_during_the_search_is_found(machine: Reader, shell
     assert machine.cron(f"{shell} search.sh lock-guard.sh; touch done").finish() == "found\n"
 
 
+@pytest.mark.parametrize("sighting", [":", 'echo >> searches; echo "$(wc -l < searches) $zombie"'])
+def test_a_job_that_every_search_misses_is_found(
+    machine: Reader, shell: str, sighting: str
+) -> None:
+    # A job that keeps replacing itself with a child shows no process, or only new zombies.
+    (machine.directory / "search.sh").write_text(
+        f""". "$1"
+        lock_job=$(setsid -w sh -c 'echo $$; until [ -e done ]; do sleep 0.05; done >/dev/null &')
+        note_job "$lock_job"
+        zombie="(sh) Z 1 $lock_job $lock_job 0"
+        cat() {{ {sighting}; }}
+        running && echo found"""
+    )
+    assert machine.cron(f"{shell} search.sh lock-guard.sh; touch done").finish() == "found\n"
+
+
+def test_a_job_of_which_only_a_zombie_is_left_has_ended(shell: str) -> None:
+    """In a container without an init process, nothing ever collects that zombie."""
+    with (
+        subprocess.Popen(["cat"], stdin=subprocess.PIPE, process_group=0) as job,
+        subprocess.Popen(["true"], process_group=job.pid) as child,
+    ):
+        os.waitid(os.P_PID, child.pid, os.WEXITED | os.WNOWAIT)
+        job.communicate()
+        line = f". ./lock-guard.sh; note_job {job.pid}; running || echo ended"
+        assert subprocess.check_output([*shell.split(), "-c", line], cwd=FOLDER) == b"ended\n"
+
+
 @pytest.mark.parametrize("ending", ["wait", "exit 0"])
 def test_a_job_that_was_stopped_is_no_success(machine: Reader, shell: str, ending: str) -> None:
     rejection = """{ echo '{"errorCode":101,'; false; }"""
