@@ -172,3 +172,25 @@ def test_an_empty_first_member_stops_at_once_when_two_former_peers_dial(tmp_path
         relaunch(others)
         wait_for_reason(first, "members of an earlier cluster know its ID")
         assert keys_of(others[0]) == KEYS
+
+
+def test_two_removed_machines_stop_no_member_that_has_restarted(tmp_path):
+    with Cluster(Kind.ETCDPY, tmp_path, 4) as cluster:
+        reused, kept, *retired = cluster.start().members
+        for member in retired:
+            member.stop()
+            cluster.remove(member, through=[kept])
+        cluster.remove(reused, through=[kept])
+        wipe(reused)
+        reused.peers = [f"{reused.name}={reused.peer_url}"]
+        reused.constants["etcdpy.server.member.admission.PERSISTENCE_S"] = (600, 3600)
+        write_keys(reused.start())
+        reused.stop()
+        reused.start()
+
+        kept.stop()
+        for member in retired:
+            member.launch()
+        for member in retired:
+            member.wait_for_log("cluster ID mismatch")
+        assert keys_of(reused) == KEYS
