@@ -23,6 +23,11 @@ RELAXED = {
     *(("global_flags", step) for step in (28, 29)),
     *(("alarm_defrag_snapshot", step) for step in (49, 58)),
 }
+#: Steps that give a new user an empty password, which ours rejects, and their replacements.
+WITHOUT_PASSWORD = {
+    ("auth", 16): ["user", "add", "dave", "--no-password"],
+    ("auth", 94): ["user", "add", "iris", "--no-password"],
+}
 #: Steps in which no server is reachable. The recorded exit code is 1, and ours is 2.
 UNREACHED = {
     *(("endpoint", step) for step in (28, 32, 33, 35, 36, 37, 38, 40)),

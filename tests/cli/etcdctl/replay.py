@@ -17,7 +17,13 @@ import pytest
 from etcdpy.cli.etcdctl import etcdutl
 from etcdpy.cli.etcdctl.errors import NO_CONNECTION
 from tests.cli.etcdctl.in_process import run
-from tests.cli.etcdctl.recorded_sessions import REJECTED, RELAXED, SHADOWED, UNREACHED
+from tests.cli.etcdctl.recorded_sessions import (
+    REJECTED,
+    RELAXED,
+    SHADOWED,
+    UNREACHED,
+    WITHOUT_PASSWORD,
+)
 from tests.conformance.v3.etcdctl import LONG_RUN_S, Player, differences, expected, read_steps
 from tests.harness import commands
 from tests.harness.client import Connection
@@ -141,7 +147,11 @@ def replay(
             if step["session"] != session or (step.get("program") == "etcdutl" and not utl):
                 continue
             step_id = (session, step["step"])
-            wanted, result = expected(step, edition) | changes(step_id), player.play(step)
+            wanted = expected(step, edition) | changes(step_id)
+            if ctl == OURS and step_id in WITHOUT_PASSWORD:
+                result = player.play(step | {"args": WITHOUT_PASSWORD[step_id]})
+            else:
+                result = player.play(step)
             if ctl == OURS:
                 _allow_for_our_etcdctl(step_id, wanted, result)
             lines = differences(wanted, result)
