@@ -74,6 +74,21 @@ def test_a_commit_is_tested_without_the_changes_in_the_working_tree(release):
     assert main([*options, "tests/client/test_result.py"]) == 0
 
 
+def test_what_an_allowed_failure_leaves_open_fails_no_other_test(release, tmp_path):
+    Path("pytest.ini").write_text("[pytest]\nfilterwarnings = error\n")
+    Path("tests/client/test_leak.py").write_text(
+        "import gc, socket\n"
+        "def test_allowed():\n"
+        "    left_open = socket.socket()\n"
+        "    assert False\n"
+        "def test_next(): gc.collect()\n"
+    )
+    Path("allowed").write_text("tests/client/test_leak.py::test_allowed | internal\n")
+    git(tmp_path, "add", "pytest.ini", "tests")
+    options = ["--against", commit(tmp_path), "--allowed=allowed"]
+    assert main([*options, "tests/client/test_leak.py"]) == 0
+
+
 def test_a_run_that_pytest_rejects_fails(release, capsys):
     assert main(["--against", release, "--allowed=allowed", "tests/absent"]) == 1
     assert "no tests ran\npytest did not finish" in capsys.readouterr().out

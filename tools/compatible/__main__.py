@@ -54,6 +54,8 @@ def run_tests(project: Path, tests: list[str], job_count: int) -> tuple[int, Res
         command = [sys.executable, "-m", "pytest", "-q", "-rs", "--tb=short", "-m", _MARKERS]
         command += [f"-n{job_count}", "--dist=worksteal", "--continue-on-collection-errors"]
         command += [f"--basetemp={temporary}", f"--junitxml={report}", "-ojunit_family=xunit1"]
+        # An allowed failure can leave a socket open, for which pytest would blame a later test.
+        command += ["-Wignore::pytest.PytestUnraisableExceptionWarning"]
         # In its own session, pytest gets one interrupt only, and can finish stopping its members.
         with subprocess.Popen(
             [*command, *tests], cwd=project, env=environment, start_new_session=True
