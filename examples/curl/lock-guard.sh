@@ -68,7 +68,7 @@ read_renewal() {  # sets lock_input; fails after lock_left seconds, or at the en
         lock_input=$(timeout -s KILL "$lock_left" sh -c "$lock_reader") && return
         # `timeout` obeys signals that we ignore. systemd sends one to every process of a unit that
         # it stops, and the job then needs its lock to clean up.
-        case $? in 129 | 130 | 131 | 143) lock_input=$lock_renewed ;; *) return 1 ;; esac
+        case $? in 129 | 130 | 131 | 143) lock_input=${lock_input:-$lock_renewed} ;; *) return 1 ;; esac
     fi
 }
 # Kills the job as soon as the renewals end or are overdue, for whatever reason.

@@ -257,3 +257,12 @@ def test_a_signal_in_the_middle_of_a_renewals_line_loses_none_of_it(shell: str) 
         for process in psutil.Process(guard.pid).children(recursive=True):
             process.terminate()
         assert guard.communicate(b"45.67\n", DEADLINE_S)[0] == b"12345.67\n"
+
+
+def test_a_line_counts_although_a_signal_has_ended_its_timeout(shell: str) -> None:
+    # `timeout` exits at once if a signal comes right after its fork, and its child reads on.
+    script = """. ./lock-guard.sh; timeout() { shift 3; "$@"; return 143; }
+    lock_left=600 lock_renewed=1; read_renewal; echo "$lock_input"
+    """
+    command = [*shell.split(), "-c", script]
+    assert subprocess.check_output(command, cwd=FOLDER, input=b"12345.67\n") == b"12345.67\n"
