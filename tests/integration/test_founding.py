@@ -33,6 +33,14 @@ def lose_all_disks(cluster):
         wipe(member)
 
 
+def start_empty_and_alone(member):
+    wipe(member)
+    member.peers = [f"{member.name}={member.peer_url}"]
+    # A slow machine must not make another member's dials seem to persist.
+    member.constants["etcdpy.server.member.admission.PERSISTENCE_S"] = (600, 3600)
+    member.start()
+
+
 def test_two_members_that_lose_their_disks_wait_for_the_third(tmp_path):
     with Cluster(Kind.ETCDPY, tmp_path, 3) as cluster:
         intact, *emptied = cluster.start().members
@@ -146,11 +154,8 @@ def test_a_removed_machine_that_boots_stops_no_member_at_a_reused_address(tmp_pa
         retired.stop()
         cluster.remove(retired, through=[kept])
         cluster.remove(reused, through=[kept])
-        wipe(reused)
-        reused.peers = [f"{reused.name}={reused.peer_url}"]
-        # A slow machine must not make the retired member's dials seem to persist.
-        reused.constants["etcdpy.server.member.admission.PERSISTENCE_S"] = (600, 3600)
-        write_keys(reused.start())
+        start_empty_and_alone(reused)
+        write_keys(reused)
 
         kept.stop()  # so that it does not turn the retired member away before that has dialled
         retired.launch()
@@ -164,10 +169,7 @@ def test_an_empty_first_member_stops_at_once_when_two_former_peers_dial(tmp_path
         write_keys(first)
         for member in others:
             member.stop()
-        wipe(first)
-        first.peers = [f"{first.name}={first.peer_url}"]
-        first.constants["etcdpy.server.member.admission.PERSISTENCE_S"] = (600, 3600)
-        first.start()
+        start_empty_and_alone(first)
 
         relaunch(others)
         wait_for_reason(first, "members of an earlier cluster know its ID")
@@ -181,10 +183,8 @@ def test_two_removed_machines_stop_no_member_that_has_restarted(tmp_path):
             member.stop()
             cluster.remove(member, through=[kept])
         cluster.remove(reused, through=[kept])
-        wipe(reused)
-        reused.peers = [f"{reused.name}={reused.peer_url}"]
-        reused.constants["etcdpy.server.member.admission.PERSISTENCE_S"] = (600, 3600)
-        write_keys(reused.start())
+        start_empty_and_alone(reused)
+        write_keys(reused)
         reused.stop()
         reused.start()
 
