@@ -146,7 +146,7 @@ WHILE_OFF = {
         user("carol", roles=["b", "a", "b"], password="x"),
         get("/users/carol"),
         get("/users"),
-        user("carol"),
+        user("carol", password="y"),  # without it, etcd takes sorting the roles for a change
         user("carol"),
         user("dan", roles=[], password="x"),
         user("dan"),
@@ -231,11 +231,11 @@ WHILE_OFF = {
         role("r2", grant=kv(["/n"]), permissions=kv([], [])),
         role("r3", grant=kv([], []), revoke=None),
         get("/roles/r3"),
-        role("r3", revoke=kv(["/x"])),
+        role("r3", grant=kv(["/x"])),
         get("/roles/r3"),
         role("r4", grant=kv(), revoke={}),
         get("/roles/r4"),
-        role("r1", revoke=kv(["/x"])),
+        role("r1", grant=kv(["/y"])),  # without it, etcd takes replacing null for a change
         role("r1", revoke=kv(["/x"])),
         role("nope", grant=kv(["/x"])),
         role("root"),
