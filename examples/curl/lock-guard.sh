@@ -38,8 +38,11 @@ running() {
 terminate_job() {
     running || return
     lock_groups=$(job_groups)
-    # shellcheck disable=SC2086
-    kill -TERM ${lock_groups:-$lock_job}  # a job that has just started has no group yet
+    # The search can miss the first group, and a job that has just started has no group yet.
+    kill -TERM "-$lock_job" || kill -TERM "$lock_job"
+    for lock_target in $lock_groups; do
+        [ "$lock_target" = "-$lock_job" ] || kill -TERM "$lock_target"
+    done
 } 2>/dev/null
 kill_job() {  # this starts no process, so it also works at the process limit
     is_id_reused && return

@@ -183,6 +183,24 @@ def test_a_job_that_every_search_misses_is_found(
     assert machine.cron(f"{shell} search.sh lock-guard.sh; touch done").finish() == "found\n"
 
 
+def test_a_job_that_every_search_misses_gets_sigterm(machine: Reader, shell: str) -> None:
+    (machine.directory / "job.sh").write_text(
+        """trap 'touch terminated; exit' TERM
+        touch started
+        until [ -e done ]; do sleep 0.05; done"""
+    )
+    (machine.directory / "search.sh").write_text(
+        """. "$1"
+        note_job "$(setsid -w sh -c 'echo $$; sh job.sh >/dev/null 2>&1 &')"
+        until [ -e started ]; do sleep 0.05; done
+        cat() { :; }
+        terminate_job || exit
+        until [ -e terminated ]; do sleep 0.05; done
+        echo terminated"""
+    )
+    assert machine.cron(f"{shell} search.sh lock-guard.sh; touch done").finish() == "terminated\n"
+
+
 def test_a_job_of_which_only_a_zombie_is_left_has_ended(shell: str) -> None:
     """In a container without an init process, nothing ever collects that zombie."""
     with (
