@@ -37,12 +37,11 @@ running() {
 } 2>/dev/null
 terminate_job() {
     running || return
-    lock_groups=$(job_groups)
-    # The search can miss the first group, and a job that has just started has no group yet.
-    kill -TERM "-$lock_job" || kill -TERM "$lock_job"
-    for lock_target in $lock_groups; do
-        [ "$lock_target" = "-$lock_job" ] || kill -TERM "$lock_target"
-    done
+    lock_groups=$(job_groups | grep -vx -e "-$lock_job")
+    lock_target=-$lock_job  # the search can miss the first group
+    kill -0 "$lock_target" || lock_target=$lock_job  # a job that has just started has no group yet
+    # shellcheck disable=SC2086
+    kill -TERM "$lock_target" $lock_groups
 } 2>/dev/null
 kill_job() {  # this starts no process, so it also works at the process limit
     is_id_reused && return
