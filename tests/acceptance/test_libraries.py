@@ -51,6 +51,9 @@ LIMITS = {
 }
 #: How long to wait for a command that is known to hang. A put outwaits the request timeout.
 KNOWN_SILENCES_S = {"watch hangs": 2.0, "put hangs": 10.0}
+#: How many runs etcd and the previous release get to show a listed fault. It can depend on a race:
+#: the watch of etcd3-py fails at a stop only if it finds the port closed when it reconnects.
+REFERENCE_RUNS_MAX = 5
 
 
 @pytest.fixture(scope="module")
@@ -102,10 +105,18 @@ def test_a_library_has_no_fault_that_it_does_not_have_on_etcd_or_on_the_previous
             scenario.run(trial)
         return trial.faults
 
+    def never_shown_on(side: Servers, faults: set[str]) -> set[str]:
+        missing = without_errors(faults)
+        for _ in range(REFERENCE_RUNS_MAX):
+            missing -= without_errors(faults_on(side))
+            if not missing:
+                break
+        return missing
+
     if ours := faults_on(servers[Kind.ETCDPY]):
         assert ours <= limits
-        assert without_errors(ours) <= without_errors(faults_on(servers[Kind.ETCD]))
-        assert without_errors(ours) <= without_errors(faults_on(previous))
+        assert not never_shown_on(servers[Kind.ETCD], ours)
+        assert not never_shown_on(previous, ours)
 
 
 @pytest.mark.parametrize(
