@@ -300,8 +300,6 @@ def shown(side: Side, path: str, reply: bytes) -> str:
     fields = dict(line.split(": ", 1) for line in lines)
     fields.pop("X-Etcdpy-Protocol", None)  # tells a joining member that this is etcdpy
     fields.pop("X-Etcdpy-Rejection", None)  # tells etcdctl that a change was not attempted
-    fields.pop("X-Etcdpy-V2-Quota", None)  # a joining member inherits this
-    fields.pop("X-Etcdpy-Cluster-Level", None)  # a joining member must support this
     if body and "Content-Length" in fields:
         assert int(fields["Content-Length"]) == len(body.encode())
     kept = [_shown_field(name, value) for name, value in sorted(fields.items())]

@@ -34,15 +34,11 @@ def force_and_grow(cluster: Cluster) -> None:
     assert b.request("PUT", "/v2/keys/key?value=kept").status == 201
 
 
-@pytest.mark.parametrize(
-    ("is_forced_by_previous", "flags"),
-    [(False, ()), (True, ()), (True, ("--snapshot-count=1",))],
-    ids=["this release", "upgrade with the removal in the log", "upgrade after a snapshot"],
-)
+@pytest.mark.parametrize("is_forced_by_previous", [False, True], ids=["this release", "upgrade"])
 def test_a_flag_that_stays_does_not_split_the_grown_cluster(
-    tmp_path: Path, flags: tuple[str, ...], *, is_forced_by_previous: bool
+    tmp_path: Path, *, is_forced_by_previous: bool
 ) -> None:
-    with Cluster(Kind.ETCDPY, tmp_path, 2, *TIMERS, *flags) as cluster:
+    with Cluster(Kind.ETCDPY, tmp_path, 2, *TIMERS) as cluster:
         for member in cluster.members:
             member.sources = unpack_release(PREVIOUS) if is_forced_by_previous else ROOT
         force_and_grow(cluster)

@@ -3,8 +3,6 @@
 They carry a stream's handshake, and its proofs whenever a stream needs them.
 """
 
-import hmac
-
 from etcdpy.base.libraries import aiohttp
 from etcdpy.cluster.peers.client import PeerClient
 from etcdpy.cluster.peers.proofs import ChallengeError
@@ -26,7 +24,7 @@ async def send_query(
 ) -> aiohttp.ClientResponse:
     """GET `target` from member `to`. Raises: the errors of `Proofs.request`."""
     headers = handshake_headers(transport.identity, to, transport.bindings.expected(to))
-    return await transport.proofs.request(client, "GET", url, target, headers, is_query=True)
+    return await transport.proofs.request(client, "GET", url, target, headers)
 
 
 def check_query(transport: PeerTransport, exchange: Exchange) -> Response | None:
@@ -37,9 +35,7 @@ def check_query(transport: PeerTransport, exchange: Exchange) -> Response | None
         return Response(403, error.headers)  # without a body, so that the connection is reused
     except PeerConnectionError as error:
         transport.counters.rejected[error.cause] += 1
-        # Status 404 is avoided for a neighbour with release 1.0, which takes it for no route.
-        status = 403 if error.cause is Cause.UNKNOWN else STATUSES[error.cause]
-        rejection = wire.text(status, f"{error.cause}\n".encode())
+        rejection = wire.text(STATUSES[error.cause], f"{error.cause}\n".encode())
         # If the sender has reached the wrong member, it must look the name up again.
         return rejection._replace(is_closing=True)
     return None
@@ -53,7 +49,4 @@ def _check_sender(transport: PeerTransport, exchange: Exchange) -> None:
     if not any(peer.member_id == sender and not peer.is_unknown for peer in transport.peers):
         raise PeerConnectionError(Cause.UNKNOWN, f"unknown member {sender:x}")
     known = transport.bindings.expected(sender)
-    # This is for a neighbour with release 1.0, which sends its whole store ID instead of a proof.
-    if known and hmac.compare_digest(known, handshake.store_id):
-        return
     transport.proofs.check(handshake, exchange.path.decode("latin-1"), headers, known)

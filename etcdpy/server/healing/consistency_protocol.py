@@ -38,8 +38,8 @@ class Notice(NamedTuple):
 
 
 _KINDS: Final = (Query, Report, Order, Notice)
-#: `Report.is_diverged` is sent as this suffix of the release, for a neighbour with release 1.0,
-#: which rejects a message with another field.
+#: `Report.is_diverged` is sent as this suffix of the release, because `decode` rejects a message
+#: with another field.
 _DIVERGED_SUFFIX: Final = "+diverged"
 
 

@@ -55,7 +55,7 @@ class JoinRequest(NamedTuple):
     name: str
     peer_urls: tuple[str, ...]
     client_urls: tuple[str, ...]
-    level: int  # its highest feature level, for a neighbour with release 1.0
+    level: int  # its highest feature level; the cluster rejects a joiner that lacks its own
     loss: Loss = Loss.NEW
     former_id: int = 0  # the member ID that it can no longer use, if it knows one
     cluster_id: int = 0  # the cluster of that ID
@@ -110,7 +110,6 @@ class JoinResponse(NamedTuple):
         members = [[member.id, member.peer_urls] for member in self.members]
         request = _request_fields(self.request) if self.request else None
         fields = self._asdict() | {"members": members, "request": request}
-        fields["has_v2_quota"] = True  # for a neighbour with release 1.0
         return json.dumps(fields).encode()
 
     @classmethod

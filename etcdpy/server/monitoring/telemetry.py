@@ -16,6 +16,7 @@ from etcdpy.base.error_texts import RAFT_INTERNAL
 from etcdpy.base.errors import EtcdError
 from etcdpy.base.go.durations import NS_PER_S, format_duration
 from etcdpy.base.loops import is_embedded
+from etcdpy.cluster.peers.proofs import NONCE
 from etcdpy.cluster.peers.queries import check_query
 from etcdpy.consensus.messages import Role
 from etcdpy.consensus.progress import ProgressState
@@ -80,9 +81,11 @@ class Telemetry:
         }
 
     def check_peer(self, exchange: Exchange) -> Response | None:
-        """Return the rejection of a request that lacks a proof which the peer port requires."""
+        """Return the rejection of a request that lacks a proof which either side requires."""
         transport = self.sources.transport
-        return check_query(transport, exchange) if transport.proofs.is_required() else None
+        if transport.proofs.is_required() or exchange.header(NONCE):
+            return check_query(transport, exchange)
+        return None
 
     async def hash_kv(self, revision: int) -> Mapping[str, int]:
         # A withdrawn member's history is known to differ. Its checksum would only raise an alarm,

@@ -53,8 +53,7 @@ class Records(NamedTuple):
     admission: AdmissionState  # stored under the key "standing"
     stores: Mapping[int, bytes]  # store IDs by member ID, oldest record first
     address: Address = Address()
-    # If true, `--force-new-cluster` has no effect. None if no start has recorded it: release 1.0
-    # ignores the key, and drops it when it writes the file.
+    # If true, `--force-new-cluster` has no effect. None if no start has recorded it.
     had_force_flag: bool | None = None
 
 
