@@ -8,7 +8,7 @@ from etcdpy.base.levels import V3_ALARMS
 from etcdpy.mvcc.engine.batch import BATCH_BYTES
 from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import ROOT, Member
-from tests.harness.releases import PREVIOUS, unpack_release
+from tests.harness.releases import RELEASE_1, unpack_release
 
 PINNED = f"--max-feature-level={V3_ALARMS}"
 SAVED = "saved snapshot at index"
@@ -22,7 +22,7 @@ def at_level_4(*members: Member, options: tuple[str, ...] = ()) -> Iterator[None
     """Give the members the old release, the pin and `options` for the block. Then kill them."""
     usual_options = [member.options for member in members]
     for member in members:
-        member.sources = unpack_release(PREVIOUS)
+        member.sources = unpack_release(RELEASE_1)
         member.options = (*member.options, PINNED, *options)
     yield
     for member, usual in zip(members, usual_options, strict=True):

@@ -22,6 +22,9 @@ PREVIOUS_LEVEL = 9
 FORMAT_4 = "dc9be8a"
 #: Version 0.3.0, in which an outage counts against every v2 TTL; it writes format 8.
 FORMAT_8 = "99b96a00"
+#: Version 1.0.0, the last one that accepts low feature levels and keys of any depth, gives `guest`
+#: all keys, and lets root have another password in each API.
+RELEASE_1 = "45c6bd6e"
 
 
 def unpack_release(commit: str) -> Path:

@@ -18,7 +18,7 @@ from etcdpy.store.wal.replay import LogEnd
 from etcdpy.store.wal.segments import create_segment, frames
 from tests.cli.salvage.checking import DEADLINE_S, Contents
 from tests.harness.process import Kind, Member, wait_until
-from tests.harness.releases import PREVIOUS, unpack_release
+from tests.harness.releases import RELEASE_1, unpack_release
 from tests.integration.storage.damage import flip
 from tests.integration.storage.members import set_file_bytes
 from tests.integration.storage.served import call
@@ -79,11 +79,11 @@ def write(member: Member, source: random.Random, count: int, changed: dict[bytes
 
 
 def create(directory: Path, seed: int, count: int, old_level: int = 0) -> Original:
-    """Run a member and stop it. With `old_level`, the previous release writes that level."""
+    """Run a member and stop it. With `old_level`, release 1.0.0 writes that level."""
     changed: dict[bytes, int] = {}  # negative for a deletion
     with new_member(directory) as member:
         if old_level:
-            member.sources = unpack_release(PREVIOUS)
+            member.sources = unpack_release(RELEASE_1)
             member.options += (f"--max-feature-level={old_level}",)
         write(member.start(DEADLINE_S), random.Random(seed), count, changed)
         wait_until(lambda: member.log_text().count(SAVED) >= 2, DEADLINE_S, "two snapshots")
