@@ -7,6 +7,7 @@ from functools import wraps
 from typing import Final, NamedTuple
 
 from etcdpy.base.lazy import ssl
+from etcdpy.base.system.paths import is_file
 from etcdpy.client.arguments import to_bytes, to_key, to_timeout_s
 from etcdpy.client.core.credentials import Credentials
 from etcdpy.client.core.options import ChannelOptions, TlsSource
@@ -187,7 +188,7 @@ def _to_path(value: object, name: str) -> str:
     if "-----BEGIN" in path:
         # The message omits the value, which may be a private key.
         raise ValueError(f"{name} must be the path of a PEM file, not its content")
-    if not os.path.isfile(path):
+    if not is_file(path):
         raise ValueError(f"{name} must be the path of a PEM file, but {path!r} is not a file")
     # The file is read again later, from any directory. Symlinks stay, because they may be swapped.
     return path if os.path.isabs(path) else os.path.join(os.getcwd(), path)

@@ -12,6 +12,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from etcdpy.base.system import cgroups
+from etcdpy.base.system.paths import exists
 
 
 def usable_count(root: Path = Path("/")) -> int:
@@ -33,7 +34,7 @@ def usable_count(root: Path = Path("/")) -> int:
 def _read_limit(directory: Path) -> float | None:
     """Return a cgroup's CPU limit as a number of CPUs, or None if it has no limit."""
     try:
-        if (directory / "cpu.max").exists():
+        if exists(directory / "cpu.max"):
             quota, period = (directory / "cpu.max").read_text().split()
         else:
             quota = (directory / "cpu.cfs_quota_us").read_text()

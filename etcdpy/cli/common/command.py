@@ -12,6 +12,7 @@ from typing import Any, Final, NamedTuple
 
 from etcdpy.base.errors import ConfigError, FatalError
 from etcdpy.base.go.flag_syntax import FlagError
+from etcdpy.base.go.os_errors import describe_error
 from etcdpy.base.progress import printable
 from etcdpy.cli.common.flags import Flag, Options, parser_of
 from etcdpy.server.settings.config import Config
@@ -61,6 +62,10 @@ def run(command: Command, words: Sequence[str], load: LoadConfig) -> int:
         return error.exit_code
     except (ConfigError, FatalError) as error:
         print(f"Error: {printable(str(error))}", file=sys.stderr)
+        return command.failure_code
+    except OSError as error:
+        cause = printable(describe_error(error))
+        print(f"Error: {cause}; correct that, and try again", file=sys.stderr)
         return command.failure_code
 
 

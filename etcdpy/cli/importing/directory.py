@@ -5,6 +5,7 @@ from pathlib import Path
 from typing import Final
 
 from etcdpy.base.progress import Progress
+from etcdpy.base.system.paths import is_file, list_matches
 from etcdpy.cli.importing import etcd_v2, requests
 from etcdpy.cli.importing.database import Database, open_database
 from etcdpy.cli.importing.errors import SourceError, reading
@@ -23,7 +24,7 @@ def find_member_directory(path: Path) -> Path:
     """Return the directory that holds `snap`. Raises: SourceError."""
     with reading(path):
         for member in (path / "member", path):
-            if (member / _DATABASE).is_file():
+            if is_file(member / _DATABASE):
                 return member
     raise SourceError(
         f"{path} is not a data directory of etcd 3.3 to 3.7: it has no member/{_DATABASE}. If it is"
@@ -82,7 +83,7 @@ class EtcdDirectory:
         if self.log.snapshots:
             snapshot = self.log.snapshots[0]  # the newest
             path = self._snap_path / f"{snapshot.index:016x}.snap.db"
-            if snapshot.index > self.database.consistent_index and path.is_file():
+            if snapshot.index > self.database.consistent_index and is_file(path):
                 return path
         return None
 
@@ -157,7 +158,7 @@ class EtcdDirectory:
 
 
 def _read_log(path: Path, after: int, *, is_default: bool) -> EtcdLog:
-    if is_default and not any(SEGMENT_NAME.fullmatch(file.name) for file in path.glob("*.wal")):
+    if is_default and not any(SEGMENT_NAME.fullmatch(file.name) for file in list_matches(path)):
         raise SourceError(
             f"{path} has no write-ahead log: if etcd ran with --wal-dir, pass that directory as"
             " --source-wal-dir"

@@ -6,6 +6,7 @@ from pathlib import Path
 
 from etcdpy.base.go.sizes import size_text
 from etcdpy.base.progress import say
+from etcdpy.base.system.paths import is_dir
 from etcdpy.cli.importing.database import Database, open_database
 from etcdpy.cli.importing.directory import EtcdDirectory, find_member_directory
 from etcdpy.cli.importing.errors import SourceError, reading
@@ -90,7 +91,7 @@ def open_source(path: Path, wal_path: Path | None, *, verify_hash: bool) -> Iter
     """Open and check a source. `verify_hash` applies to a snapshot file. Raises: SourceError."""
     with ExitStack() as stack:
         with reading(path):
-            is_directory = path.is_dir()
+            is_directory = is_dir(path)
         if is_directory:
             member = find_member_directory(path)
             directory = EtcdDirectory(member, wal_path, stack, skips_old_log=True)

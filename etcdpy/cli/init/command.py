@@ -11,13 +11,14 @@ from etcdpy.base.errors import ConfigError
 from etcdpy.base.go.gotext import go_value
 from etcdpy.base.manual import MANUAL
 from etcdpy.base.progress import printable
+from etcdpy.base.system.paths import exists
 from etcdpy.cli.common.command import Command, Invocation
 from etcdpy.cli.common.flags import Flag
 from etcdpy.cli.init import shared_settings, variables
 from etcdpy.cli.init.addresses import CLIENT_PORT, is_loopback, parse_addresses, url_of
 from etcdpy.cli.init.backup_directory import find_backup_directory
 from etcdpy.cli.init.cluster_folder import Changes, set_aside, write_cluster
-from etcdpy.cli.init.files import explaining_os_errors, locking
+from etcdpy.cli.init.files import locking
 from etcdpy.cli.init.plan import Plan, load_plan
 from etcdpy.cli.init.templates import HIDDEN_PLACE, MEMBER, PROGRAMS
 from etcdpy.server.backup.opening import parse_backup_url
@@ -38,19 +39,16 @@ def _run(invocation: Invocation) -> int:
     values = invocation.values
     added = parse_addresses(invocation.more_arguments)
     _check_names(folder, added, values["client"])
-    with explaining_os_errors():
-        # Check the plan first, so that a mistake leaves no folder behind.
-        _change_plan(load_plan(folder), added, values)
-        folder.mkdir(0o700, exist_ok=True)
-        # Without the lock, two runs could create different secrets.
-        with locking(folder):
-            old = load_plan(folder)
-            plan = _change_plan(old, added, values)
-            shared = shared_settings.prepare(folder, plan, old, _list_variables(plan, values))
-            changes = write_cluster(
-                folder, plan, shared, values["client"], is_renewal=values["renew"]
-            )
-            changes.notes.extend(set_aside(folder, parse_addresses(values["remove"])))
+    # Check the plan first, so that a mistake leaves no folder behind.
+    _change_plan(load_plan(folder), added, values)
+    folder.mkdir(0o700, exist_ok=True)
+    # Without the lock, two runs could create different secrets.
+    with locking(folder):
+        old = load_plan(folder)
+        plan = _change_plan(old, added, values)
+        shared = shared_settings.prepare(folder, plan, old, _list_variables(plan, values))
+        changes = write_cluster(folder, plan, shared, values["client"], is_renewal=values["renew"])
+        changes.notes.extend(set_aside(folder, parse_addresses(values["remove"])))
     is_new = not old.has_secrets
     paragraphs = [_describe(folder, plan, changes, is_new=is_new), *changes.notes]
     for address in parse_addresses(values["remove"]):
@@ -73,7 +71,7 @@ def _check_names(folder: Path, addresses: Sequence[str], clients: Sequence[str])
     if not str(folder.resolve()).isprintable():
         raise ConfigError("the folder's path has a control character, or is not UTF-8")
     # The pattern matches what looks like an IPv4 or IPv6 address.
-    if not folder.exists() and re.fullmatch(r"[\d.]{7,}|.*:.*:.*", str(folder)):
+    if not exists(folder) and re.fullmatch(r"[\d.]{7,}|.*:.*:.*", str(folder)):
         raise ConfigError(f"name a folder before the addresses: etcdpy init FOLDER {folder} ...")
     for address in addresses:
         if _FILE_NAME.fullmatch(address):

@@ -5,6 +5,7 @@ import shutil
 from pathlib import Path
 from typing import Final
 
+from etcdpy.base.system.paths import exists
 from etcdpy.cli.init.addresses import CLIENT_PORT, url_of
 from etcdpy.cli.init.files import PUBLIC, read_text, write_file
 from etcdpy.cli.init.plan import Plan
@@ -29,18 +30,18 @@ def write(folder: Path, plan: Plan) -> None:
             f' etcdctl cluster status --check{accept} --command-timeout=30s 2>&1) || echo "$out"\n'
         )
     # An empty file turns the check off, because scp would not delete the machine's copy.
-    if text or (folder / NAME).exists():
+    if text or exists(folder / NAME):
         write_file(folder / NAME, text.encode(), PUBLIC)
 
 
 def is_foreign() -> bool:
     """Return whether the operator maintains the machine's file. Raises: OSError."""
-    return PATH.exists() and _MARK not in read_text(PATH)
+    return exists(PATH) and _MARK not in read_text(PATH)
 
 
 def would_change(folder: Path) -> bool:
     """Return whether `install` would change the machine. Raises: OSError."""
-    return (folder / NAME).exists() and not is_foreign() and _read(folder / NAME) != _read(PATH)
+    return exists(folder / NAME) and not is_foreign() and _read(folder / NAME) != _read(PATH)
 
 
 def install(folder: Path) -> list[str]:
@@ -52,7 +53,7 @@ def install(folder: Path) -> list[str]:
             print(f"Warning: this machine has no {names[0]}. Install it, or you get no mail.")
     if text and is_foreign():
         print(f"Warning: {PATH} is your own, so it stays. To get the folder's check, rename it.")
-    if _MARK in _read(PATH) and not (folder / NAME).exists():
+    if _MARK in _read(PATH) and not exists(folder / NAME):
         print(f"Warning: {PATH} is no longer kept current. For that, give init --mail-to.")
     if not would_change(folder):
         return []
@@ -65,4 +66,4 @@ def install(folder: Path) -> list[str]:
 
 
 def _read(path: Path) -> str:
-    return read_text(path) if path.exists() else ""
+    return read_text(path) if exists(path) else ""

@@ -6,20 +6,18 @@ from pathlib import Path
 from typing import Final
 
 from etcdpy.cli.common.command import Command, Invocation
-from etcdpy.cli.init.files import explaining_os_errors
 from etcdpy.cli.init.machine_folder import read_settings
 from etcdpy.cli.init.templates import SECRETS, STATE, TOKEN
 
 
 def _run(invocation: Invocation) -> int:
     folder = Path(invocation.argument).absolute()
-    with explaining_os_errors():
-        settings = {"ETCD_DATA_DIR": f"{STATE}/data"} | read_settings(folder)
-        local = {name: _localize(value, folder) for name, value in settings.items()}
-        # The same interpreter and script, without the command's words.
-        word_count = len(sys.argv) - 1
-        program = sys.orig_argv[1 : len(sys.orig_argv) - word_count]
-        os.execve(sys.executable, [sys.executable, *program], os.environ | local)
+    settings = {"ETCD_DATA_DIR": f"{STATE}/data"} | read_settings(folder)
+    local = {name: _localize(value, folder) for name, value in settings.items()}
+    # The same interpreter and script, without the command's words.
+    word_count = len(sys.argv) - 1
+    program = sys.orig_argv[1 : len(sys.orig_argv) - word_count]
+    os.execve(sys.executable, [sys.executable, *program], os.environ | local)
 
 
 def _localize(value: str, folder: Path) -> str:

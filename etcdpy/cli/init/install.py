@@ -8,10 +8,11 @@ from typing import Final
 from etcdpy.base.errors import ConfigError
 from etcdpy.base.manual import MANUAL
 from etcdpy.base.progress import printable
+from etcdpy.base.system.paths import exists
 from etcdpy.cli.common.command import Command, Invocation
 from etcdpy.cli.common.flags import Flag
 from etcdpy.cli.init import restart, running, service
-from etcdpy.cli.init.files import PREVIOUS, explaining_os_errors, locking
+from etcdpy.cli.init.files import PREVIOUS, locking
 from etcdpy.cli.init.installation import Installation
 from etcdpy.cli.init.service import PREPARED, SETTINGS, UNIT
 from etcdpy.cli.init.templates import PROGRAMS, SECRETS
@@ -28,10 +29,10 @@ def _run(invocation: Invocation) -> int:
         "the installation needs root and systemd; to run the member without installing it,"
         f" use: etcdpy run {folder}"
     )
-    if not (flags["restart"] or Path(PROGRAMS, "etcdpy").exists()):
+    if not (flags["restart"] or exists(Path(PROGRAMS, "etcdpy"))):
         page = f"{MANUAL}/start/production-cluster.md"
         raise ConfigError(f"the service runs {PROGRAMS}/etcdpy, which is missing; see {page}")
-    with explaining_os_errors(), locking(UNIT.parent), ExitStack() as stack:
+    with locking(UNIT.parent), ExitStack() as stack:
         change = Installation(folder, flags, stack)
         if flags["restart"]:
             edits = f" {SETTINGS} differs from the folder in {', '.join(change.edits)}."
@@ -53,7 +54,7 @@ def _describe(change: Installation, *, has_changed: bool) -> str:
     """Return what the operator must do next. Raises: FatalError if the member keeps failing."""
     state = service.read_state()
     if service.is_stopped(state):
-        boot = "\nUntil then, it does not start at boot either." if PREPARED.exists() else ""
+        boot = "\nUntil then, it does not start at boot either." if exists(PREPARED) else ""
         return f"The member is not running. To start it, run: systemctl start etcdpy{boot}"
     if state["ActiveState"] != "active":  # new files may cure it at systemd's next attempt
         service.wait_for_life(state["NRestarts"] if has_changed else None)

@@ -17,6 +17,7 @@ from cryptography.exceptions import InvalidSignature
 
 from etcdpy.base.errors import ConfigError
 from etcdpy.base.manual import MANUAL
+from etcdpy.base.system.paths import exists, is_file
 from etcdpy.cli.common import http1
 from etcdpy.cli.init import variables
 from etcdpy.cli.init.addresses import CLIENT_PORT, METRICS_PORT, PEER_PORT, url_of
@@ -38,7 +39,7 @@ def check(folder: Path, settings: Mapping[str, str], *, has_data: bool) -> None:
     Raises: ConfigError, OSError.
     """
     for name in _REQUIRED:
-        if not (folder / name).is_file():
+        if not is_file(folder / name):
             raise ConfigError(f"{folder / name} is missing; copy the machine's whole folder again")
         # The login script may be empty, because the member does not need it.
         if name != "etcdpy.sh" and not (folder / name).stat().st_size:
@@ -48,7 +49,7 @@ def check(folder: Path, settings: Mapping[str, str], *, has_data: bool) -> None:
     for url in settings.get("ETCD_LISTEN_PEER_URLS", "").split(","):
         _check_address(urlsplit(url).hostname or "", folder)
     _check_key(folder)
-    if (folder / "member.pem").exists():
+    if exists(folder / "member.pem"):
         _check_certificate(folder)
         _check_certified_host(folder, settings)
     _check_password(folder)
@@ -73,7 +74,7 @@ def check_settings(
         yield f"the new certificate lacks {names}. If clients use that, add --name."
     certificates = ("ca.pem", "member.pem", "root.pem")
     secrets = [folder / name for name in CREDENTIALS if name not in certificates]
-    modes = [path.stat().st_mode for path in (*secrets, folder / SETTINGS.name) if path.exists()]
+    modes = [path.stat().st_mode for path in (*secrets, folder / SETTINGS.name) if exists(path)]
     others_may_enter = folder.stat().st_mode & 0o011
     if others_may_enter and any(mode & 0o044 for mode in modes):
         yield (
@@ -89,7 +90,7 @@ def list_unfinished(folder: Path, old: Mapping[str, str], new: Mapping[str, str]
             yield f"{path} is missing, and the member needs it to start, as {name}."
     source = Path(old.get("ETCD_DATA_DIR") or DATA)
     target = Path(new.get("ETCD_DATA_DIR") or DATA)
-    if (source / "member").exists() and not (target / "member").exists():
+    if exists(source / "member") and not exists(target / "member"):
         yield f"the data is in {source}. Unless you move it to {target}, the member starts empty."
     if new.get("ETCD_FORCE_NEW_CLUSTER", "").lower() in ("1", "t", "true"):
         yield "ETCD_FORCE_NEW_CLUSTER can remove all other members at the next start. Delete it."
@@ -97,7 +98,7 @@ def list_unfinished(folder: Path, old: Mapping[str, str], new: Mapping[str, str]
 
 def list_other_files(folder: Path, settings: Mapping[str, str]) -> dict[str, str]:
     """Return the variables that name a file which neither the folder nor systemd provides."""
-    provided = [str(path) for name, path in CREDENTIALS.items() if (folder / name).exists()]
+    provided = [str(path) for name, path in CREDENTIALS.items() if exists(folder / name)]
     return {
         name: path
         for name, path in settings.items()
@@ -119,13 +120,13 @@ def _is_intact(name: str) -> bool:
             read_certificates(path)
     except ConfigError, FileNotFoundError:
         return False
-    return path.exists()
+    return exists(path)
 
 
 def _differs(folder: Path, name: str) -> bool:
     old = CREDENTIALS[name]
     new = folder / name
-    return _is_intact(name) and new.exists() and old.read_bytes() != new.read_bytes()
+    return _is_intact(name) and exists(new) and old.read_bytes() != new.read_bytes()
 
 
 def _check_cluster(folder: Path) -> None:
@@ -145,17 +146,17 @@ def _check_cluster(folder: Path) -> None:
 
 
 def _check_member(folder: Path, settings: Mapping[str, str], *, has_data: bool) -> None:
-    if not CREDENTIALS["token"].exists():
-        if SETTINGS.exists():
+    if not exists(CREDENTIALS["token"]):
+        if exists(SETTINGS):
             raise ConfigError(
                 f"{SETTINGS} has the settings of another member; stop it, and move that file away"
             )
-        if (DATA / "member").exists() and not has_data:
+        if exists(DATA / "member") and not has_data:
             raise ConfigError(
                 f"{DATA} has the data of another member; move it away, or add --data {DATA} on"
                 " one machine only, whose keys the cluster then gets"
             )
-    if SETTINGS.exists():
+    if exists(SETTINGS):
         # With a host name, a member can listen on any machine, so `_check_address` cannot detect
         # another machine's folder. The installed URL may change only if it has left the cluster.
         installed_url = variables.parse(read_text(SETTINGS)).get(_PEER_URL)
@@ -201,7 +202,7 @@ def _check_key(folder: Path) -> None:
 
 def _locate_credential(folder: Path, name: str) -> Path:
     """Return the folder's file of this name, or else the installed one."""
-    return folder / name if (folder / name).exists() else CREDENTIALS[name]
+    return folder / name if exists(folder / name) else CREDENTIALS[name]
 
 
 def _check_certificate(folder: Path) -> None:
@@ -264,7 +265,7 @@ def _check_password(folder: Path) -> None:
 
     If the member does not respond, the new file is installed, and the old one is kept as a copy.
     """
-    if not (_differs(folder, "root-password") and SETTINGS.exists()):
+    if not (_differs(folder, "root-password") and exists(SETTINGS)):
         return
     old_path = CREDENTIALS["root-password"]
     new_path = folder / "root-password"
@@ -294,7 +295,7 @@ def _locate_member(settings: Mapping[str, str]) -> http1.Server:
         context = ssl.create_default_context(cafile=settings.get("ETCD_CERT_FILE"))
         context.check_hostname = False
         context.verify_flags = ssl.VERIFY_X509_PARTIAL_CHAIN
-        if CREDENTIALS["root.pem"].exists():
+        if exists(CREDENTIALS["root.pem"]):
             context.load_cert_chain(CREDENTIALS["root.pem"], CREDENTIALS["root-key.pem"])
     return http1.Server(host, url.port or int(CLIENT_PORT), context, url.netloc, "")
 

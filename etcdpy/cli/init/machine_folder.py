@@ -3,13 +3,14 @@
 from pathlib import Path
 
 from etcdpy.base.errors import ConfigError
+from etcdpy.base.system.paths import is_file
 from etcdpy.cli.init import variables
 from etcdpy.cli.init.files import read_text
 
 
 def read_settings(folder: Path) -> dict[str, str]:
     """Return the member's variables. Raises: ConfigError, OSError."""
-    if not (folder / "etcdpy.env").is_file():
+    if not is_file(folder / "etcdpy.env"):
         inner = sorted(path.parent for path in folder.glob("*/etcdpy.env"))
         example = f", such as {inner[0]}" if inner else ""
         raise ConfigError(

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
+from etcdpy.base.system.paths import exists
 from etcdpy.cli.init import unit_files, variables
 from etcdpy.cli.init.builds import PROGRAM
 from etcdpy.cli.init.files import GENERATED, read_text
@@ -25,7 +26,7 @@ def is_affected(state: Mapping[str, str], names: list[str]) -> bool:
 
 def is_outdated(state: Mapping[str, str], settings: Mapping[str, str]) -> bool:
     """Return whether the installed unit or these installed settings differ from the process's."""
-    if OUTDATED.exists() and read_text(OUTDATED) == state["InvocationID"]:
+    if exists(OUTDATED) and read_text(OUTDATED) == state["InvocationID"]:
         return True
     if any(_is_newer(path, state) for path in (UNIT, *unit_files.list_drop_ins())):
         return True
@@ -64,4 +65,4 @@ def _is_newer(path: Path, state: Mapping[str, str]) -> bool:
     """Return whether a file has changed since the process started."""
     start_us = int(state["ExecMainStartTimestampMonotonic"] or 0)
     age_s = time.monotonic() - start_us / 1e6 if start_us else 0.0
-    return path.exists() and 0 <= time.time() - path.stat().st_ctime < age_s
+    return exists(path) and 0 <= time.time() - path.stat().st_ctime < age_s

@@ -13,6 +13,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from etcdpy.base.system.paths import is_file, list_matches
 from etcdpy.cli.init import variables
 from etcdpy.cli.init.files import read_text
 from etcdpy.cli.init.service import SETTINGS, UNIT
@@ -63,10 +64,10 @@ def list_drop_ins() -> list[Path]:
     by_name: dict[str, Path] = {}
     for folder in (f"{UNIT.name}.d", "service.d"):
         for directory in _UNIT_DIRECTORIES:
-            for path in Path(directory, folder).glob("[!.]*.conf"):
+            for path in list_matches(Path(directory, folder), "[!.]*.conf"):
                 by_name.setdefault(path.name, path)
     # A link to /dev/null only hides other files.
-    return [by_name[name] for name in sorted(by_name) if by_name[name].is_file()]
+    return [by_name[name] for name in sorted(by_name) if is_file(by_name[name])]
 
 
 def read_environment(unit: str, replaced: Mapping[Path, str]) -> dict[str, str]:
@@ -114,7 +115,7 @@ def _read_files(pattern: str, replaced: Mapping[Path, str]) -> dict[str, str]:
     for path in sorted(paths):
         if path in replaced:
             environment |= variables.parse(replaced[path])
-        elif path.is_file():
+        elif is_file(path):
             # Unlike `read_text`, systemd keeps a byte order mark and carriage returns.
             environment |= variables.parse(os.fsdecode(path.read_bytes()))
     return environment

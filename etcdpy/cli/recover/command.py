@@ -13,7 +13,7 @@ from etcdpy.base.errors import ConfigError, FatalError
 from etcdpy.base.progress import printable, say
 from etcdpy.cli.common.command import Command, Invocation
 from etcdpy.cli.common.flags import Flag
-from etcdpy.store.directory.layout import has_store
+from etcdpy.store.directory.layout import check_for_store
 from etcdpy.store.disk.files import OsFiles, fatal_on_os_error
 from etcdpy.store.markers import recover_files
 from etcdpy.store.markers.rebuild_marker import REBUILD_NAME
@@ -29,7 +29,7 @@ _POLL_S: Final = 0.05
 def _run(invocation: Invocation) -> int:
     path = invocation.argument
     values = invocation.values
-    if not has_store(path):
+    if not check_for_store(path):
         raise ConfigError(
             f"found no member's data in {path}: run this on a survivor, with its --data-dir, as"
             " the member's user or as root"

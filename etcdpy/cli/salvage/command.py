@@ -8,7 +8,7 @@ import sys
 import time
 import traceback
 from contextlib import ExitStack, closing, suppress
-from os.path import abspath, dirname, isdir, lexists, normpath, realpath, splitext
+from os.path import abspath, dirname, lexists, normpath, realpath, splitext
 from pathlib import Path
 from typing import Final
 
@@ -17,6 +17,7 @@ import msgpack
 from etcdpy.base.errors import ContentError, FatalError
 from etcdpy.base.go.os_errors import reason_of
 from etcdpy.base.progress import printable
+from etcdpy.base.system.paths import is_dir
 from etcdpy.cli.common.command import Command, Invocation
 from etcdpy.cli.common.flags import Flag
 from etcdpy.cli.salvage import auth, output
@@ -58,7 +59,7 @@ def _run(invocation: Invocation) -> int:
     try:
         with report.capturing_logs(), ExitStack() as stack:
             for given_path in filter(None, (directory, wal_dir)):
-                if not isdir(given_path):
+                if not is_dir(given_path):
                     raise CannotCheckError(f"{given_path} is not a directory")
             source = Source(directory, wal_dir, report, stack)
             _check_target(path, source)

@@ -5,15 +5,16 @@ Beside such a file, flags and variables have no effect, including the systemd un
 
 import os
 from collections.abc import Callable, Mapping
-from glob import glob
+from pathlib import Path
 from typing import Any
 
 from etcdpy.base.errors import ConfigError
 from etcdpy.base.system.fstab import explain_missing_mount
+from etcdpy.base.system.paths import is_dir, list_matches
 from etcdpy.server.settings import sources
 from etcdpy.server.settings.config import Config
 from etcdpy.server.settings.definitions import flag_to_env
-from etcdpy.store.directory.layout import Layout, has_store
+from etcdpy.store.directory.layout import Layout, check_for_store
 from etcdpy.store.wal.segments import SEGMENT_SUFFIX
 
 
@@ -63,9 +64,16 @@ def _check_setting(
 
 
 def _has_data(directory: str) -> bool:
-    """Return whether a data directory has a store of etcdpy or of etcd."""
-    return has_store(directory) or os.path.isdir(os.path.join(directory, "member/snap"))
+    """Return whether a data directory has, or may have, a store of etcdpy or of etcd."""
+    try:
+        return check_for_store(directory) or is_dir(os.path.join(directory, "member/snap"))
+    except OSError:
+        return True
 
 
 def _has_log(directory: str) -> bool:
-    return bool(glob(f"*{SEGMENT_SUFFIX}", root_dir=directory))
+    """Return whether a directory has, or may have, a write-ahead log."""
+    try:
+        return bool(list_matches(Path(directory), f"*{SEGMENT_SUFFIX}"))
+    except OSError:
+        return True

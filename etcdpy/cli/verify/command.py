@@ -11,6 +11,7 @@ from etcdpy.base.errors import ConfigError, FatalError
 from etcdpy.base.go.durations import NS_PER_MS, NS_PER_S, format_duration, parse_period_ns
 from etcdpy.base.go.sizes import size_text
 from etcdpy.base.progress import printable
+from etcdpy.base.system.paths import exists, is_dir, is_file
 from etcdpy.cli.common.command import Command, Invocation
 from etcdpy.cli.common.flags import Flag
 from etcdpy.cli.verify.data_directory import check_data_directory
@@ -103,11 +104,11 @@ def _check(invocation: Invocation, report: Report) -> int | None:
     path = Path(source)
     try:
         modified_ms = path.stat().st_mtime_ns // NS_PER_MS
-        names = SourceFiles().list_names(source) if path.is_dir() else []
-        is_member = bool(names) and any((path / name).exists() for name in _MEMBER_NAMES)
+        names = SourceFiles().list_names(source) if is_dir(path) else []
+        is_member = bool(names) and any(exists(path / name) for name in _MEMBER_NAMES)
     except OSError as error:
         raise CannotCheckError(f"cannot read {error.filename}: {explain_error(error)}") from error
-    if path.is_file():
+    if is_file(path):
         check_snapshot_file(path, report, checks_hash=not values["skip-hash-check"])
         return modified_ms
     if not is_member and any(map(is_timeline_id, names)):

@@ -3,10 +3,11 @@
 from collections.abc import Sequence
 from contextlib import ExitStack, closing, suppress
 from functools import partial
-from os.path import exists, isdir, join, normpath
+from os.path import join, normpath
 from typing import Any
 
 from etcdpy.base.errors import ConfigError, ContentError, FatalError
+from etcdpy.base.system.paths import exists, is_dir
 from etcdpy.cli.verify import checksums
 from etcdpy.cli.verify.checksums import IntactSnapshot
 from etcdpy.cli.verify.files import ScratchVersions, SourceFiles
@@ -38,7 +39,7 @@ from etcdpy.tree.tree import Tree
 
 def check_data_directory(path: str, wal_dir: str, report: Report) -> None:
     """Check a directory that a member has used. Raises: CannotCheckError."""
-    if wal_dir and not isdir(wal_dir):
+    if wal_dir and not is_dir(wal_dir):
         raise CannotCheckError(f"--wal-dir {wal_dir} is not a directory")
     files = SourceFiles()
     layout = Layout(normpath(path), normpath(wal_dir) if wal_dir else "")

@@ -46,7 +46,7 @@ def make_self_signed(directory: Path, addresses: Sequence[str], years: int = 1) 
     Raises: ConfigError if the certificate cannot be generated.
     """
     files = SelfSigned(directory / "cert.pem", directory / "key.pem")
-    if files.cert.exists() and files.key.exists():
+    if os.path.exists(files.cert) and os.path.exists(files.key):
         return files
     if years <= 0:
         raise ConfigError("selfSignedCertValidity is invalid,it should be greater than 0")

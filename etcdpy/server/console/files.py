@@ -13,6 +13,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from etcdpy.base.system.paths import is_file
 from etcdpy.http.messages import wire
 from etcdpy.http.messages.wire import Response
 
@@ -57,7 +58,7 @@ class StaticFiles:
         for path in sorted(directory.rglob("*")):
             name = path.relative_to(directory).as_posix()
             is_hidden = "/." in f"/{name}"  # the file or one of its directories starts with a dot
-            if path.suffix in _TYPES and not is_hidden and path.is_file():
+            if path.suffix in _TYPES and not is_hidden and is_file(path):
                 self._files[name.encode()] = _load(path)
 
     def respond(self, name: bytes, headers: Mapping[str, str]) -> Response:

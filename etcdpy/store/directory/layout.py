@@ -22,10 +22,11 @@ they are there in every format.
 """
 
 from contextlib import suppress
-from os.path import basename, isdir, isfile, join
+from os.path import basename, isdir, join
 from typing import Final, NamedTuple
 
 from etcdpy.base.levels import V3_ENGINE
+from etcdpy.base.system.paths import is_file
 from etcdpy.store.directory.format_file import Format
 from etcdpy.store.disk.files import Files, fatal_on_os_error
 
@@ -114,8 +115,18 @@ class Layout(NamedTuple):
 
 
 def has_store(path: str) -> bool:
-    """Return whether etcdpy has begun a store at `path`, or a member's state was copied there."""
-    return any(isfile(join(path, name)) for name in (FORMAT_NAME, STORE_NAME))
+    """Return whether etcdpy has begun a store at `path`, or a member's state was copied there.
+
+    A directory that cannot be read seems to have none. Opening it reports that, with the remedy.
+    """
+    with suppress(OSError):
+        return check_for_store(path)
+    return False
+
+
+def check_for_store(path: str) -> bool:
+    """Like `has_store`, for a caller that does not go on to open the directory. Raises: OSError."""
+    return any(is_file(join(path, name)) for name in (FORMAT_NAME, STORE_NAME))
 
 
 def has_store_file(files: Files, path: str) -> bool:

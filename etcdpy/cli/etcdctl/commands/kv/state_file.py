@@ -5,6 +5,7 @@ import sys
 from pathlib import Path
 
 from etcdpy.base.go.os_errors import reason_of
+from etcdpy.base.system.paths import exists
 from etcdpy.base.system.small_files import replacing
 from etcdpy.cli.etcdctl.errors import CtlError
 from etcdpy.cli.etcdctl.output.terminal import printable
@@ -51,7 +52,7 @@ class StateFile:
         self.revision = revision
         state = {"revision": revision, "cluster": self._cluster, "keys": self._keys}
         data = f"{json.dumps(state)}\n".encode()
-        if len(data) == self._saved_bytes and self._path.exists():
+        if len(data) == self._saved_bytes and exists(self._path):
             # A sync for each change would be too slow. Only digits in the first sector differ, so
             # a power loss leaves a valid file, at worst with an earlier revision.
             with self._path.open("r+b") as file:

@@ -9,12 +9,13 @@ import re
 import sys
 from collections.abc import Iterator
 from contextlib import closing, contextmanager, nullcontext, suppress
-from os.path import exists, join, normpath
+from os.path import join, normpath
 from pathlib import Path
 from typing import Final
 
 from etcdpy.base.errors import ConfigError, FatalError
 from etcdpy.base.go.gotext import go_quote
+from etcdpy.base.system.paths import exists, is_dir, list_matches
 from etcdpy.base.system.process import raise_descriptor_limit
 from etcdpy.cli.common.flags import Options
 from etcdpy.cli.etcdctl.commands.storage.file_lock import attempts
@@ -25,7 +26,7 @@ from etcdpy.store.directory.etcd_files import find_member_file
 from etcdpy.store.directory.layout import (
     LOCK_NAME,
     Layout,
-    has_store,
+    check_for_store,
 )
 from etcdpy.store.directory.marks import mark_incomplete, mark_ready
 from etcdpy.store.directory.names import SEGMENT, exactly, is_housekeeping
@@ -78,7 +79,7 @@ def copy(
     else:
         opening = stopped(data_dir, wal_dir, timeout_s)
     with opening as source:
-        if target.exists() and not all(is_housekeeping(path.name) for path in target.iterdir()):
+        if exists(target) and not all(is_housekeeping(path.name) for path in target.iterdir()):
             raise CtlError(f"{target} is not empty")
         wal_path = normpath(backup_wal_dir) if backup_wal_dir else ""
         copy_store(source, normpath(backup_dir), wal_path, OsFiles())
@@ -110,7 +111,7 @@ def defragment(data_dir: str, timeout_s: float | None = 0.0) -> None:
     _require_etcdpy(data_dir)
     # The command has no --wal-dir, so a directory whose log is elsewhere cannot be opened.
     logs = map(Path, Layout(data_dir, "").find_wal_paths())
-    has_log = any(SEGMENT.fullmatch(path.name) for log in logs for path in log.glob("*"))
+    has_log = any(SEGMENT.fullmatch(path.name) for log in logs for path in list_matches(log))
     with stopped(data_dir, "", timeout_s) if has_log else nullcontext():
         print(f"Nothing to defragment in {data_dir}: etcdpy reclaims compacted space by itself")
 
@@ -183,10 +184,10 @@ def _running(path: str, wal_path: str) -> Iterator[DataDir]:
 
 def _require_etcdpy(path: str) -> None:
     """Raise CtlError unless `path` is a data directory of etcdpy."""
-    if has_store(path):
+    if check_for_store(path):
         return
     text = f"{path} is not an etcdpy data directory"
-    if Path(path).is_dir() and find_member_file(OsFiles(), path):
+    if is_dir(path) and find_member_file(OsFiles(), path):
         text += ": it belongs to etcd, so use the etcdutl that comes with etcd"
     raise CtlError(text)
 
