@@ -19,6 +19,7 @@ UNSUPERVISED = {
 #: By file: the number of such calls, and how an exception is handled.
 OWNED = {
     "server/backup/shipping/worker.py": (2, "the session awaits each job, and reports its failure"),
+    "server/credentials/secret_files.py": (2, "the caller awaits the read"),
     "base/loops.py": (1, "the caller awaits it"),
     "base/system/process.py": (2, "sets up the supervised loop and its executor"),
     "base/tasks.py": (3, "the supervision itself"),

@@ -184,6 +184,11 @@ def hash_now(password: str) -> bytes:
     return _hash(password.encode(), COST)
 
 
+def is_hash_of_nothing(hashed: str) -> bool:
+    """Return whether a hash is that of the empty password, as etcd can store it. This blocks."""
+    return _matches(b"", hashed)
+
+
 def _hash(secret: bytes, cost: int) -> bytes:
     return bcrypt.hashpw(secret, bcrypt.gensalt(cost, _PREFIX))
 

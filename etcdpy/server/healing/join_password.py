@@ -13,12 +13,13 @@ import asyncio
 import hashlib
 import hmac
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import Final, NamedTuple
 
 from etcdpy.base.libraries import bcrypt
 from etcdpy.base.loops import to_thread
 from etcdpy.cluster.peers.proofs import public_part
+from etcdpy.server.credentials.passwords import is_hash_of_nothing
 from etcdpy.server.healing.join_protocol import SALTS_MAX, STORE_ID_BYTES, JoinRequest
 
 NO_PASSWORD: Final = (
@@ -51,14 +52,20 @@ def salts_of(hashes: Iterable[str]) -> tuple[str, ...]:
 class PasswordProver:
     """A joiner's side. Without a password, it proves nothing."""
 
-    def __init__(self, password: str) -> None:
-        self._password = password.encode()
+    def __init__(self, password: str, reread: Callable[[str], Awaitable[str]]) -> None:
+        """`reread` gets the last password and returns the present one, which may be corrected."""
+        self._password = password
+        self._reread = reread
         self._keys: dict[str, bytes] = {}  # by salt, oldest first
 
     async def prove(self, request: JoinRequest, salts: Iterable[str]) -> tuple[str, ...]:
         """Return the proofs for the latest salts that members have sent, including `salts`."""
         if not self._password:
             return ()
+        password = await self._reread(self._password)
+        if password != self._password:
+            self._password = password
+            self._keys = {}
         for salt in salts_of(salts)[:SALTS_MAX]:
             if salt not in self._keys:
                 self._keys[salt] = await to_thread(self._derive_key, salt)
@@ -70,14 +77,14 @@ class PasswordProver:
         return _derive_store_id(self._keys[salt], request) if salt in self._keys else b""
 
     def _derive_key(self, salt: str) -> bytes:
-        return _stretch(bcrypt.hashpw(self._password, salt.encode()).decode())
+        return _stretch(bcrypt.hashpw(self._password.encode(), salt.encode()).decode())
 
 
 class PasswordChecker:
     """A member's side. It stretches each hash once, however many requests arrive."""
 
     def __init__(self) -> None:
-        self._keys: dict[str, bytes] = {}  # by hash
+        self._keys: dict[str, bytes | None] = {}  # by hash
         self._lock = asyncio.Lock()
 
     async def check(self, request: JoinRequest, hashes: Sequence[str]) -> Proof | None:
@@ -91,13 +98,20 @@ class PasswordChecker:
                 if salt is None:
                     continue
                 if hashed not in self._keys:
-                    self._keys[hashed] = await to_thread(_stretch, hashed)
+                    self._keys[hashed] = await to_thread(_find_key, hashed)
                 key = self._keys[hashed]
+                if key is None:
+                    continue
                 expected = _sign(key, "proof", request).hex().encode()
                 for proof in request.password_proofs:
                     if hmac.compare_digest(proof.encode(), expected):
                         return Proof(salt.group(), _derive_store_id(key, request))
         return None
+
+
+def _find_key(hashed: str) -> bytes | None:
+    """Return the key for a stored hash, or None if any process could compute it."""
+    return None if is_hash_of_nothing(hashed) else _stretch(hashed)
 
 
 def _stretch(hashed: str) -> bytes:

@@ -1,9 +1,17 @@
 """The file of a join token or a root password gives the same secret, whichever tool wrote it."""
 
+import asyncio
+import os
+from types import SimpleNamespace
+
 import pytest
 
 from etcdpy.base.errors import ConfigError
-from etcdpy.server.credentials.secret_files import read_join_token, read_root_password
+from etcdpy.server.credentials.secret_files import (
+    read_join_token,
+    read_root_password,
+    reread_root_password,
+)
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-16-le", "utf-16-be"])
@@ -59,3 +67,19 @@ def test_an_unusable_password_is_rejected_without_being_shown(tmp_path, content,
     with pytest.raises(ConfigError, match=f"--root-password-file .* {cause};") as raised:
         read_root_password(str(tmp_path / "secret"))
     assert "hunter2" not in str(raised.value)
+
+
+@pytest.mark.parametrize(
+    ("create", "expected"),
+    [
+        (lambda path: path.write_text("new\n"), "new"),
+        (lambda path: path.write_text(""), "known"),
+        (lambda _: None, "known"),
+        (os.mkfifo, "known"),
+    ],
+    ids=["edited", "emptied", "missing", "pipe"],
+)
+def test_only_a_usable_file_replaces_the_known_password(tmp_path, create, expected):
+    create(tmp_path / "secret")
+    config = SimpleNamespace(root_password_file=str(tmp_path / "secret"))
+    assert asyncio.run(reread_root_password(config, "known")) == expected

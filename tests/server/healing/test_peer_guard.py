@@ -273,3 +273,16 @@ def test_a_lost_disk_is_replaced_only_with_the_current_password(start, tmp_path)
     log = b"".join(path.read_bytes() for path in first.data_dir.glob("member/log/*.segment"))
     assert shown[:16].encode() in log
     assert shown.encode() not in log
+
+
+def test_a_waiting_member_rereads_its_password_file(start, tmp_path):
+    cluster = start("file", size=0)
+    first, _, lost = cluster.members
+    with Client(first.client_url, user="root", password=PASSWORD, timeout=DEADLINE_S) as client:
+        client.auth.change_password("root", "second password")
+    wipe(lost)
+    lost.launch()
+    wait_for_reason(lost, "root's current password")
+    wait_until(lambda: has_sent_proof(lost), DEADLINE_S, "the proof")
+    Path(password_flag(tmp_path).partition("=")[2]).write_text("second password")
+    wait_for_value(lost, "second password")
