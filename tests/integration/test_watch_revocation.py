@@ -231,6 +231,29 @@ def test_a_revocation_ends_the_v3_watches_of_its_user(site, change):
     assert_v3_open(other)
 
 
+def test_a_revocation_of_many_watches_logs_one_line_for_each_api(site):
+    """They are more than one loop iteration ends, so the write arrives while some are open."""
+    count = 120
+    wires = [site.watch_v2(ANN) for _ in range(count)]
+    index = http(site.member, "GET", "/v2/keys/", None, ROOT).headers["x-etcd-index"]
+    for _ in range(3):
+        waiting = site.stack.enter_context(Wire(site.member.client_port))
+        waiting.send("GET", f"/v2/keys/a?after={index}", {"Authorization": ANN}, None)
+    site.wait_for_watches(V2_WATCHES, count + 3)
+    stream = site.watch_v3("ann", [b"/a"] * count)
+    site.revoke_ann()
+    site.write()
+    for wire in wires:
+        assert_v2_denied(wire)
+    assert waiting.read_head().status == 401
+    assert_v3_denied(stream)
+    lines = [line for line in site.member.log_text().splitlines() if " access" in line]
+    assert [line.partition("auth: ")[2] for line in lines if "auth: " in line] == [
+        f"ended v2 watches that lost their access: {count + 3}",
+        f"ended v3 watches that lost their access: {count}",
+    ]
+
+
 def test_a_guest_watches_for_as_long_as_its_role_allows(site):
     site.v2("PUT", "roles/guest", {"role": "guest", "grant": {"kv": {"read": ["/a"]}}})
     wire = site.watch_v2()

@@ -20,7 +20,7 @@ from etcdpy.base.tasks import spawn
 from etcdpy.http.exchange import Exchange
 from etcdpy.http.messages.wire import Caller
 from etcdpy.server.v2.auth.access import Authorizer, read_basic
-from etcdpy.server.v2.auth.rules import GUEST
+from etcdpy.server.v2.auth.rules import GUEST, RolePermissions
 from etcdpy.server.v2.plans import key_of
 
 log = logging.getLogger("etcdpy.etcdserver.api.v2http")
@@ -64,6 +64,22 @@ class _Login(NamedTuple):
     is_user: bool  # otherwise the client is a guest unless its certificate names a user
 
 
+class _Grants(NamedTuple):
+    """What a login may read. It differs whenever the login's permissions do."""
+
+    #: The store keeps one object for each content of a role, so these compare by identity.
+    roles: list[RolePermissions]
+    is_v3_root: bool = False
+
+    def allow(self, watch: OpenWatch) -> bool:
+        """Return whether the login may read the watch's key."""
+        key = key_of(watch.exchange.path)
+        for role in self.roles:
+            if role.allow(key, is_write=False, is_recursive=watch.is_recursive):
+                return True
+        return self.is_v3_root
+
+
 class OpenWatches:
     """The open v2 watches of a member, with their users."""
 
@@ -73,13 +89,15 @@ class OpenWatches:
         self._authorizer = authorizer
         # None stands for credentials that have not been checked.
         self._logins: dict[OpenWatch, _Login | None] = {}
-        # What each login was granted at the last `recheck`. Unless that changes, its watches stay.
-        self._grants: dict[_Login, object] = {}
+        # The present grants of each login. Unless `recheck` finds other ones, its watches stay.
+        self._grants: dict[_Login, _Grants] = {}
+        self._denial = EtcdError(UNAUTHORIZED, INSUFFICIENT_CREDENTIALS)  # shared, and never raised
         # Each held watch has its error, or None if its credentials have to be checked.
         self._held: OrderedDict[OpenWatch, EtcdError | None] = OrderedDict()
         # The results of the task's checks, so that a thousand watches share one password check.
         self._checked: dict[Caller, _Login | EtcdError] = {}
         self._task: asyncio.Task[None] | None = None
+        self._ended_count = 0  # by the running task
 
     def add(self, watch: OpenWatch) -> None:
         """Add a watch that has just been authorized. It must not have sent an event yet."""
@@ -119,10 +137,10 @@ class OpenWatches:
             return
         unchanged: set[_Login | None] = set()
         for login in set(self._logins.values()):
-            if login is not None and login.api is api:
-                self._grants[login] = self._find_grants(login)
-                if before.get(login) == self._grants[login]:
-                    unchanged.add(login)
+            if login is None or login.api is not api:
+                continue
+            if before.get(login) == self._get_grants(login):
+                unchanged.add(login)
         doubtful = [watch for watch, login in self._logins.items() if login not in unchanged]
         for watch in doubtful:
             if watch not in self._held:
@@ -149,22 +167,28 @@ class OpenWatches:
             return None
         return _Login(api, (name.decode("utf-8", "surrogateescape"),), is_user=True)
 
-    def _find_grants(self, login: _Login) -> object:
-        """Return a value that differs whenever the login's permissions do."""
+    def _get_grants(self, login: _Login) -> _Grants:
+        grants = self._grants.get(login)
+        if grants is None:
+            grants = self._grants[login] = self._read_grants(login)
+        return grants
+
+    def _read_grants(self, login: _Login) -> _Grants:
         if login.api is _Api.V3:
-            return self._is_v3_root(login)
+            v3 = self._authorizer.v3_root
+            name = login.names[0].encode("utf-8", "surrogateescape")
+            return _Grants([], is_v3_root=v3 is not None and v3.is_root(name))
         store = self._authorizer.store
         stored = store.find_user(login.names[0]) if login.names else None
-        roles = (GUEST,) if stored is None else stored.user.roles or ()
-        # The store keeps one object for each content of a role, so these compare by identity.
-        return [store.peek_permissions(roles), stored is None]
-
-    def _is_v3_root(self, login: _Login) -> bool:
-        v3 = self._authorizer.v3_root
-        return v3 is not None and v3.is_root(login.names[0].encode("utf-8", "surrogateescape"))
+        if stored is not None:
+            return _Grants(store.peek_permissions(stored.user.roles or ()))
+        return _Grants([] if login.is_user else store.peek_permissions((GUEST,)))
 
     def _check(self, watch: OpenWatch, api: _Api) -> None:
-        """Hold a watch unless its user is known and may read its key."""
+        """Hold a watch unless its user is known and may read its key.
+
+        The apply loop waits while this runs for thousands of watches, so it must stay cheap.
+        """
         login = self._logins[watch]
         if login is None or login.api is not api:
             caller = watch.exchange.caller
@@ -172,23 +196,8 @@ class OpenWatches:
                 self._hold(watch, None)
                 return
             login = self._logins[watch] = _Login(api, caller.certificate_names, is_user=False)
-        try:
-            self._authorize(watch, login)
-        except EtcdError as error:
-            self._hold(watch, error.with_traceback(None))
-
-    def _authorize(self, watch: OpenWatch, login: _Login) -> None:
-        """Raise EtcdError UNAUTHORIZED unless the login may read the watch's key."""
-        if login.api is _Api.V3:
-            if not self._is_v3_root(login):
-                raise EtcdError(UNAUTHORIZED, INSUFFICIENT_CREDENTIALS)
-            return
-        if login.is_user and self._authorizer.store.find_user(login.names[0]) is None:
-            raise EtcdError(UNAUTHORIZED, INSUFFICIENT_CREDENTIALS)
-        # As with a certificate, the name alone identifies the user, so no check is left pending.
-        caller = Caller(b"", login.names)
-        key = key_of(watch.exchange.path)
-        self._authorizer.authorize_key(caller, key, False, watch.is_recursive)
+        if not self._get_grants(login).allow(watch):
+            self._hold(watch, self._denial)
 
     # Held watches
 
@@ -217,6 +226,9 @@ class OpenWatches:
         finally:
             self._task = None
             self._checked.clear()
+            if self._ended_count:
+                log.warning("auth: ended v2 watches that lost their access: %d", self._ended_count)
+                self._ended_count = 0
 
     async def _settle(self, watch: OpenWatch, error: EtcdError | None) -> None:
         """End or release a held watch. It is held again if the users have changed meanwhile."""
@@ -227,6 +239,7 @@ class OpenWatches:
             return
         del self._held[watch]
         if isinstance(result, EtcdError):
+            self._ended_count += 1
             watch.deny(result)
             return
         self._logins[watch] = result

@@ -3,11 +3,14 @@
 Source: spec/v3/watch.md.
 """
 
+import logging
 import random
+from collections import deque
 from collections.abc import Awaitable, Callable
 from functools import partial
+from itertools import islice
 from time import perf_counter_ns
-from typing import Final
+from typing import Final, NamedTuple
 
 from etcdpy.base.errors import EtcdError
 from etcdpy.base.go.grpc_codes import Code, describe_status
@@ -33,6 +36,8 @@ from etcdpy.server.v3.watch.dispatcher import Dispatcher
 from etcdpy.server.v3.watch.memory import WatchMemory
 from etcdpy.server.v3.watch.subscription import CANCELED, CREATED, Subscription, interval_of
 
+log = logging.getLogger("etcdpy.etcdserver.api.v3rpc")
+
 #: The watch ID in responses that concern the whole stream or a rejected watch.
 NO_WATCH: Final = -1
 #: Progress intervals are randomly lengthened by up to this fraction, to spread out the streams.
@@ -40,6 +45,9 @@ PROGRESS_JITTER: Final = 0.1
 
 DUPLICATE: Final = "mvcc: duplicate watch ID provided on the WatchStream"
 EMPTY_RANGE: Final = "mvcc: watcher range is empty"
+
+_NO_KEYS: Final = KeyRangeSet([])
+_NO_PERMISSION: Final = (PERMISSION_DENIED.status, PERMISSION_DENIED.text)
 
 
 class WatchMethod(StreamMethod):
@@ -65,11 +73,19 @@ class WatchMethod(StreamMethod):
         self.v2_roots: V2Roots | None = None
 
     def recheck(self) -> None:
-        """End the watches that the present users and roles do not allow."""
+        """Silence the watches that the present users and roles do not allow, and end them soon."""
         has_v2_auth = self.v2_roots is not None and self.v2_roots.has_auth()
-        if has_v2_auth or self._context.users.is_enabled:
-            for stream in list(self._streams):
-                stream.recheck()
+        if not (has_v2_auth or self._context.users.is_enabled):
+            return
+        denials: deque[_Denial] = deque()
+        for stream in list(self._streams):
+            denial = stream.recheck()
+            if denial is not None:
+                denials.append(denial)
+        if denials:
+            count = sum([len(denial.watches) for denial in denials])
+            log.warning("auth: ended v3 watches that lost their access: %d", count)
+            self._context.scheduler.add(_DenyJob(denials))
 
     def open(self, call: Call) -> None:
         """Accept a stream, before its first request. Raises: RpcError."""
@@ -268,42 +284,56 @@ class WatchStream:
 
     # Lost permissions
 
-    def recheck(self) -> None:
-        """End the watches whose keys the client may no longer read."""
+    def recheck(self) -> _Denial | None:
+        """Silence the watches whose keys the client may no longer read, and return them.
+
+        The apply loop waits while this runs for thousands of streams, so it sends nothing.
+        """
         if not self._subscriptions:
-            return
+            return None
         try:
             readable = self._access.check()
-            if readable is not None:
-                self._keep_only(readable)
+            return None if readable is None else self._deny_others(readable, _NO_PERMISSION)
         except V3Error as error:
-            self._call.abort(error.code, str(error))
+            return self._deny_others(_NO_KEYS, (error.code, str(error)))
         except Exception as error:  # an error must not stop the apply loop
             self._call.abort_with_error(error)
+            return None
 
-    def _keep_only(self, readable: KeyRangeSet) -> None:
-        """Cancel the watches of other keys.
+    def _deny_others(self, readable: KeyRangeSet, status: tuple[int, str]) -> _Denial | None:
+        """Silence the watches of other keys.
 
-        Raises: V3Error if none would remain. The call then fails instead, because etcd's Go client
-            and python-etcd3 do not report why a single watch was cancelled.
+        If none remains, the call fails with `status`, because etcd's Go client and python-etcd3 do
+        not report why a single watch was cancelled.
         """
-        denied: list[int] = []
+        denied: dict[int, Subscription] = {}
         has_others = False
         for id_, subscription in self._subscriptions.items():
-            if subscription.is_over:
+            if subscription.is_denied or subscription.is_over:
                 continue
             if readable.cover(subscription.interval):
                 has_others = True
             else:
-                denied.append(id_)
-        if not denied:
-            return
-        error = V3Error(PERMISSION_DENIED)
-        if not has_others:
-            raise error
-        reason = reason_field(describe_status(error.code, str(error)))
-        for id_ in denied:
-            self._cancel(id_, reason)
+                subscription.is_denied = True
+                denied[id_] = subscription
+        return _Denial(self, denied, None if has_others else status) if denied else None
+
+    def end_denied(self, denial: _Denial) -> bool:
+        """Fail the call or cancel one batch of the watches, and return whether more remain."""
+        watches = denial.watches
+        try:
+            if denial.status is not None:
+                self._call.abort(*denial.status)
+                return False
+            reason = reason_field(describe_status(*_NO_PERMISSION))
+            for id_ in list(islice(watches, WATCHES_PER_SLICE)):
+                # The client may have cancelled the watch, and used its ID again.
+                if watches.pop(id_) is self._subscriptions.get(id_):
+                    self._cancel(id_, reason)
+        except Exception as error:  # the other streams must still be ended
+            self._call.abort_with_error(error)
+            return False
+        return bool(watches)
 
     # Progress
 
@@ -361,6 +391,29 @@ class WatchStream:
                     subscription.send(revision)
                 subscription.has_sent_events = False
         self._context.kv_machine.metrics.watch_progress.observe(perf_counter_ns() - began_ns)
+
+
+class _Denial(NamedTuple):
+    """The watches of one stream that have lost their permission, by ID."""
+
+    stream: WatchStream
+    watches: dict[int, Subscription]
+    #: The code and text with which the whole call fails, or None if other watches continue.
+    status: tuple[int, str] | None
+
+
+class _DenyJob:
+    """A job that ends the watches which one change of the users or roles has silenced."""
+
+    def __init__(self, denials: deque[_Denial]) -> None:
+        self._denials = denials
+
+    def step(self) -> bool:
+        """Continue with the first stream, and return whether more remains."""
+        denial = self._denials[0]
+        if not denial.stream.end_denied(denial):
+            self._denials.popleft()
+        return bool(self._denials)
 
 
 class _CloseJob:

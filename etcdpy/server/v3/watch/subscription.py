@@ -51,6 +51,7 @@ class Subscription:
         "has_sent_events",
         "id_field",
         "interval",
+        "is_denied",
         "lane",
         "options",
         "start_revision",
@@ -74,6 +75,8 @@ class Subscription:
         self.wants_progress = request.progress_notify
         self.wants_fragments = request.fragment
         self.has_sent_events = False
+        #: The client has lost its permission. Until the watch ends, it gets no events or progress.
+        self.is_denied = False
         self.watcher: Watcher | None = None
         self._blocked_at = 0  # the revision to resume from, or 0 if not suspended
         self._is_buffering = False  # whether events wait in the stream's buffer
@@ -106,7 +109,7 @@ class Subscription:
         resume after the last revision that they were sent, and would otherwise receive events that
         they did not request.
         """
-        return self.is_current and revision >= self.start_revision
+        return self.is_current and revision >= self.start_revision and not self.is_denied
 
     def start(self, since: int) -> None:
         """Start a new watch at revision `since`; 0 means the next revision."""
@@ -217,6 +220,8 @@ class Subscription:
         return self._context.headers.at(revision) + self.id_field
 
     def _send_events(self, delivery: Delivery, header: bytes) -> None:
+        if self.is_denied:
+            return
         self.has_sent_events = True
         batch = delivery.batch
         call = self._call
