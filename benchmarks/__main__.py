@@ -13,6 +13,7 @@ from pathlib import Path
 from unittest import mock
 
 from benchmarks import (
+    bursts,
     curl,
     failover,
     few_clients,
@@ -134,6 +135,7 @@ RUN: dict[str, Callable[[Plan], Iterator[Sample]]] = {
     "million": v2_parts.measure_million,
     "production": production.measure,
     "reads": read_modes.measure,
+    "bursts": bursts.measure,
     "calls": run_calls,
     "failover": run_failover,
     "starts": run_starts,

@@ -14,8 +14,10 @@ BOTH_BUILDS = ("curl", "few-clients", "v2-clients", "kubernetes", "million", "pr
 #: These parts cannot alternate between builds, so they run a second time for a compiled one.
 REPEATED_PARTS = ("calls", "failover", "starts", "units", "versions")
 PARTS = BOTH_BUILDS + REPEATED_PARTS
+#: These parts look inside a pure Python member, so they run only if `--only` names them.
+OWN_PARTS = ("bursts",)
 #: The parts that accept `--release` and `--case`.
-RELEASE_PARTS = (*BOTH_BUILDS, "failover")
+RELEASE_PARTS = (*BOTH_BUILDS, "failover", "bursts")
 #: The part `storage` needs gigabytes of disk space, so it runs only if `--storage` names a case.
 STORAGE_CASES = ("old-versions", "restore", "ten-million")
 QUICK_SCALE = 0.01
@@ -106,7 +108,9 @@ def _find_compiled_problem(plan: Plan) -> str | None:
 
 def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(prog="python -m benchmarks", description=__doc__)
-    parser.add_argument("--only", action="append", choices=PARTS, help="may be repeated")
+    parser.add_argument(
+        "--only", action="append", choices=(*PARTS, *OWN_PARTS), help="may be repeated"
+    )
     parser.add_argument(
         "--storage",
         action="append",
