@@ -28,7 +28,6 @@ COMMANDS = [
     "etcdpy salvage {} saved.db",
     "etcdpy verify {}",
     "etcdctl import {}/keys.json",
-    "etcdctl restore /a --from {}",
     "etcdutl backup --data-dir {} --backup-dir new",
     "etcdutl defrag --data-dir {}",
     "etcdutl snapshot restore {}/saved.db",

@@ -14,7 +14,7 @@ from typing import Final
 
 import msgpack
 
-from etcdpy.base.errors import ContentError, FatalError
+from etcdpy.base.errors import ConfigError, ContentError, FatalError
 from etcdpy.base.go.os_errors import reason_of
 from etcdpy.base.progress import printable
 from etcdpy.base.system.paths import is_dir
@@ -56,11 +56,11 @@ def _run(invocation: Invocation) -> int:
     directory = normpath(invocation.argument)
     path = abspath(invocation.more_arguments[0])
     wal_dir = invocation.values["wal-dir"]
+    for given_path in filter(None, (directory, wal_dir)):
+        if not is_dir(given_path):
+            raise ConfigError(f"{given_path} is not a directory")
     try:
         with report.capturing_logs(), ExitStack() as stack:
-            for given_path in filter(None, (directory, wal_dir)):
-                if not is_dir(given_path):
-                    raise CannotCheckError(f"{given_path} is not a directory")
             source = Source(directory, wal_dir, report, stack)
             _check_target(path, source)
             scratch = stack.enter_context(closing(ScratchVersions(path=dirname(path))))
