@@ -1,6 +1,7 @@
-"""`make test` runs one tier on one Python."""
+"""`make` finds a suitable Python, and `make test` runs one tier on it."""
 
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -92,3 +93,56 @@ def test_the_makefile_and_the_manual_have_the_pythons_of_the_classifiers() -> No
     assert shown.split() == list(PYTHONS)
     manual = (ROOT / "docs/reference/stability.md").read_text()
     assert [version for version in PYTHONS if version not in manual] == []
+
+
+def test_ci_runs_a_job_on_the_python_of_the_package() -> None:
+    (version,) = re.findall(r"^PACKAGE_PYTHON=(.+)$", (ROOT / ".ci/run").read_text(), re.MULTILINE)
+    assert f"/python-{version}." in (ROOT / "tools/package/locks/conda.txt").read_text()
+
+
+#: Programs on the PATH: a suitable Python, an old one without venv, and the shim of a pyenv that
+#: has only our version, and so fails where `.python-version` names another one.
+SUITABLE = f'exec {sys.executable} "$@"'
+TOO_OLD = "exit 1"
+SHIM = f'[ "$PYENV_VERSION" = {OWN} ] && exec {sys.executable} "$@"; exit 127'
+
+
+def get_python(directory: Path, programs: dict[str, str]) -> subprocess.CompletedProcess:
+    path = directory / "bin"
+    path.mkdir()
+    for name in ("env", "mktemp", "rm"):
+        (path / name).symlink_to(shutil.which(name))
+    for name, script in programs.items():
+        (path / name).write_text(f"#!/bin/sh\n{script}\n")
+        (path / name).chmod(0o755)
+    command = [ROOT / "tools/get_python.sh", directory / "own python", *PYTHONS]
+    environment = {"PATH": str(path)}
+    return subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
+
+
+@pytest.mark.parametrize(
+    "programs",
+    [
+        {"python3": SUITABLE},
+        {"python3": TOO_OLD, f"python{OWN}": SUITABLE},
+        {"python3": SHIM, f"python{OWN}": SHIM},
+    ],
+    ids=["python3", "versioned name", "pyenv"],
+)
+def test_any_suitable_python_on_the_path_is_found(tmp_path: Path, programs: dict) -> None:
+    done = get_python(tmp_path, programs)
+    assert (done.stdout, done.stderr) == (f"{os.path.realpath(sys.executable)}\n", "")
+
+
+def test_a_downloaded_python_is_used_again(tmp_path: Path) -> None:
+    (tmp_path / "own python/bin").mkdir(parents=True)
+    (tmp_path / "own python/bin/python3").symlink_to(os.path.realpath(sys.executable))
+    done = get_python(tmp_path, {"python3": TOO_OLD})
+    assert (done.returncode, done.stderr) == (0, "")
+
+
+def test_a_machine_that_cannot_download_python_gets_the_remedy(tmp_path: Path) -> None:
+    done = get_python(tmp_path, {"python3": TOO_OLD})
+    assert (done.returncode, done.stdout) == (1, "")
+    assert "apt-get install python3-venv" in done.stderr
+    assert [path.name for path in tmp_path.iterdir()] == ["bin"]

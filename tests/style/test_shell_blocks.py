@@ -158,7 +158,8 @@ def checkout(machine: Machine) -> Machine:
     for name in ("pyproject.toml", "setup.py", "README.md", "LICENSE", "Makefile", "Procfile"):
         (machine.directory / "src" / name).write_text((ROOT / name).read_text())
     (machine.directory / "src/tools").mkdir()
-    shutil.copy(ROOT / "tools/cluster.py", machine.directory / "src/tools")
+    for name in ("cluster.py", "get_python.sh"):
+        shutil.copy(ROOT / "tools" / name, machine.directory / "src/tools")
     procfile = machine.directory / "src/Procfile"
     procfile.write_text(machine.localize(procfile.read_text()))
     machine.is_installed = False
