@@ -97,7 +97,7 @@ def test_the_makefile_and_the_manual_have_the_pythons_of_the_classifiers() -> No
 
 def test_ci_runs_a_job_on_the_python_of_the_package() -> None:
     (version,) = re.findall(r"^PACKAGE_PYTHON=(.+)$", (ROOT / ".ci/run").read_text(), re.MULTILINE)
-    assert f"/python-{version}." in (ROOT / "tools/package/locks/conda.txt").read_text()
+    assert f"\npython={version}." in (ROOT / "tools/package/locks/conda.txt").read_text()
 
 
 #: Programs on the PATH: a suitable Python, an old one without venv, and the shim of a pyenv that
