@@ -16,6 +16,8 @@ MEMBER_ONLY = "http://127.0.0.1:3"
 PROXY_ONLY = "http://127.0.0.1:4"
 ALLOWED = "Access-Control-Allow-Origin"
 BROWSER = {"User-Agent": "Mozilla/5.0 (X11; Linux x86_64)", "Accept-Language": "en"}
+#: Firefox 153 sends these whatever a page asks for, and so does Python's requests.
+KEEP_ALIVE = {"Accept-Encoding": "gzip, deflate", "Connection": "keep-alive"}
 WEBSOCKET = {
     "Connection": "Upgrade",
     "Upgrade": "websocket",
@@ -148,15 +150,26 @@ def test_the_peer_port_serves_no_browser(plain_member):
     "headers",
     [
         {"User-Agent": "curl/8.14.1"},
-        {"User-Agent": "node", "Accept-Language": "*", "Sec-Fetch-Mode": "cors"},
+        {"User-Agent": "python-requests/2.32.5"} | KEEP_ALIVE,
+        {"User-Agent": "node", "Accept-Language": "*", "Sec-Fetch-Mode": "cors"} | KEEP_ALIVE,
         {"User-Agent": "Mozilla/5.0 (Windows NT; Windows NT 10.0; en-US) WindowsPowerShell/5.1"},
-        {"User-Agent": "Mozilla/5.0", "Accept-Language": "en-US,*"},
+        {"User-Agent": "Mozilla/5.0", "Accept-Language": "en-US,*", "Connection": "Keep-Alive"},
     ],
-    ids=["curl", "Node.js", "PowerShell", "Qt"],
+    ids=["curl", "requests", "Node.js", "PowerShell", "Qt"],
 )
 def test_other_clients_may_use_any_host_name(request, server, headers):
     url = request.getfixturevalue(server).client_url
     assert send(url, "PUT", "/v2/raw/d", headers | {"Host": "etcd.default.svc"}, 1).status < 300
+
+
+@pytest.mark.parametrize("server", ["plain_member", "plain_proxy"])
+@pytest.mark.parametrize("agent", ["curl/8", "node", "Mozilla/5.0", ""])
+@pytest.mark.parametrize("language", ["en-US,en;q=0.9", "*", ""])
+def test_a_page_in_firefox_cannot_pose_as_another_client(request, server, agent, language):
+    url = request.getfixturevalue(server).client_url
+    headers = KEEP_ALIVE | {"User-Agent": agent, "Accept-Language": language}
+    assert send(url, "GET", "/v2/keys/", headers | {"Host": "rebound.test"}).status == 421
+    assert send(url, "GET", "/v2/keys/", headers).status == 200
 
 
 def test_a_websocket_library_may_make_up_an_origin(plain_member):
