@@ -111,11 +111,15 @@ class Passwords:
 
         Pass an empty `hashed` for an unknown user: the check then fails, but is queued, shared and
         computed like any other, so that its duration does not reveal which users exist.
+        An empty password matches no hash, not even its own.
 
         Raises: EtcdError (RAFT_INTERNAL) if the queue is full, or if the requester has stopped
             waiting before its turn.
         """
         secret = password[:PASSWORD_BYTES_MAX]
+        # bcrypt ends a password with NUL and repeats it, so any run of NULs equals the empty one.
+        if not secret.strip(b"\0"):
+            return False
         user = self._digest(name)
         key = user, hashed, self._digest(secret)
         job = self._jobs.get(key) or _Job(partial(_matches, secret, hashed or _DUMMY_HASH), key)

@@ -247,3 +247,10 @@ def test_a_digest_depends_on_its_secret_key() -> None:
     assert one(b"secret") != one(b"secret2")
     assert one(b"secret") != other(b"secret")
     assert b"secret" not in one(b"secret")
+
+
+@pytest.mark.parametrize("password", [b"", b"\0", b"\0" * 72 + b"ignored"])
+def test_an_empty_password_does_not_match_its_own_hash(password: bytes) -> None:
+    hashed = bcrypt.hashpw(b"", bcrypt.gensalt(4))
+    assert bcrypt.checkpw(password[:72], hashed)
+    assert not run(Passwords().check(hashed.decode(), password))

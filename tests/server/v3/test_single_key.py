@@ -148,7 +148,8 @@ def draw_calls(random: Random, machine: KVStateMachine) -> Iterator[tuple[str, b
             request = rpc.AlarmRequest(action=action, memberID=1, alarm=rpc.NOSPACE)
             method = "Maintenance/Alarm"
         elif step == 300:
-            yield "Auth/UserAdd", rpc.AuthUserAddRequest(name="root").SerializeToString()
+            root = rpc.AuthUserAddRequest(name="root", options={"no_password": True})
+            yield "Auth/UserAdd", root.SerializeToString()
             yield "Auth/RoleAdd", rpc.AuthRoleAddRequest(name="root").SerializeToString()
             grant = rpc.AuthUserGrantRoleRequest(user="root", role="root")
             yield "Auth/UserGrantRole", grant.SerializeToString()
