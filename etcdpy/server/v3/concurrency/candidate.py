@@ -8,8 +8,9 @@ key, which protects it from a late release (see `release.py`) and from a failed 
     The key                            A clean-up deletes it
     waits behind an older key          always, and an adopter then queues again
     has become the oldest              of its creator, at version 1
-    was the oldest from its creation   never, because an adopter at 0.4.0 does not write it
+    was the oldest from its creation   never
 
+The last row is for etcd's Go `Mutex`, which adopts the key of its lease without writing it.
 A key that is the oldest stays so, and a clean-up checks its row in the transaction that deletes.
 Mod revisions alone would not do, because a first attempt can adopt the key of its own retry.
 A clean-up that has to be repeated can be very late, so it also spares a key that a retry has

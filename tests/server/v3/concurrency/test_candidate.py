@@ -241,7 +241,7 @@ def test_a_waiter_whose_key_is_deleted_does_not_queue_again(path):
 
 
 def test_a_key_that_never_waited_is_not_cleaned_up():
-    """A second call at 0.4.0 succeeds without a write, so the first must not delete the key."""
+    """Go's Mutex adopts such a key without a write, so the first call must not delete it."""
 
     async def test():
         queue = await Queue("").start()
