@@ -91,8 +91,8 @@ def test_a_grpc_proxy_needs_a_ca_for_its_revocation_list(tmp_path: Path, files: 
         ("peer-client-cert-auth: true", "under peer-transport-security"),
         ("trusted_ca_file: {ca}", "under client-transport-security"),
         ("peer-transport-security:\n  peer-client-cert-auth: true", "under peer-transport-sec"),
-        ("peer-transport-security:\n  crl-file: crl", '"peer-crl-file" is a top-level key'),
-        ("root_password_file: pw", '"root-password-file" is a top-level key'),
+        ("peer-transport-security:\n  crl-file: crl", '"peer-crl-file" as a top-level key'),
+        ("root_password_file: pw", '"root-password-file" as a top-level key'),
     ],
 )
 def test_a_misplaced_key_stops_the_start(
