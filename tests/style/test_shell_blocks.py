@@ -96,7 +96,7 @@ _REASONS = {
     "tests/cli/etcdctl/test_undo_recipe.py runs it": {
         "docs/guides/undo.md": (
             *("etcdctl top", "1h ago", "--deleted 1235", " /config --since", "--deleted 907"),
-            *("--api v2", "grep -h", "--log-index 16", "--api v3", "--rev 811"),
+            *("--values", "grep -h", "--log-index 16"),
         ),
     },
     "tests/examples/test_lock_limits.py runs it": {

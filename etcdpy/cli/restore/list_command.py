@@ -75,12 +75,14 @@ def _rows_of(summary: _Summary, *, has_v3: bool) -> list[tuple[str, ...]]:
     return [first_row, *((catalog.timeline, *row, "", "") for row in cells[1:])]
 
 
+def has_v3_writes(catalog: Catalog) -> bool:
+    """Return whether v3 was written since the cluster's start or restore. This needs no key."""
+    return catalog.highest_revision % BUMP_STEP > FIRST_REVISION
+
+
 def _table_of(summaries: list[_Summary]) -> str:
-    # Without the key, only the revisions show that v3 was not written since the cluster's start or
-    # restore. v2's writes then show as entries of the log.
-    has_v3 = any(
-        summary.catalog.highest_revision % BUMP_STEP > FIRST_REVISION for summary in summaries
-    )
+    # v2's writes show only as entries of the log.
+    has_v3 = any(has_v3_writes(summary.catalog) for summary in summaries)
     heading = "REVISIONS" if has_v3 else "LOG-INDEXES"
     rows: list[tuple[str, ...]] = [
         ("TIMELINE", "STATE", "FROM", "TO", heading, "SIZE", "ENCRYPTION")

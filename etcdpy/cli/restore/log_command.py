@@ -4,26 +4,25 @@ import json
 import os
 import sys
 from contextlib import suppress
-from typing import Any, Final
+from typing import Final
 
 from etcdpy.base.errors import ConfigError
 from etcdpy.base.go.durations import NS_PER_MS
-from etcdpy.base.go.gotext import escape_unprintable
-from etcdpy.base.go.sizes import size_text
 from etcdpy.base.go.strconv import parse_uint
 from etcdpy.base.progress import printable, say
 from etcdpy.cli.common.command import Command, Invocation
 from etcdpy.cli.common.flags import Flag
 from etcdpy.cli.common.interrupts import unwinding_on_signals
 from etcdpy.cli.restore.continuous_command import KEY_FILE_FLAG, parse_timeline, parse_typed_time
-from etcdpy.cli.restore.list_command import parse_format
+from etcdpy.cli.restore.list_command import has_v3_writes, parse_format
+from etcdpy.cli.restore.log_rows import Table, json_of
 from etcdpy.cli.restore.suggestions import choose, suggest
 from etcdpy.pb.interval import KeyInterval, prefix_end
 from etcdpy.server.backup.archive import Archive
 from etcdpy.server.backup.catalog import Catalog, Range
 from etcdpy.server.backup.target import BackupError
 from etcdpy.server.restore.continuous.accidents import AccidentFinder
-from etcdpy.server.restore.continuous.changes import Change, ChangeCollector, Changes, v2_path_of
+from etcdpy.server.restore.continuous.changes import ChangeCollector, Changes, v2_path_of
 from etcdpy.server.restore.continuous.choosing import (
     Axis,
     Point,
@@ -40,97 +39,41 @@ from etcdpy.server.restore.continuous.sparse import Scope, SparseLoader
 from etcdpy.server.restore.continuous.spooling import Spool, fetching_once, spooling
 from etcdpy.server.restore.continuous.time_parsing import ParsedTime
 from etcdpy.server.restore.continuous.timelines import describe_gap, first_of, gaps_of, last_of
-from etcdpy.server.restore.continuous.times import format_time_ms
-
-_ROW: Final = "{:24}  {:3}  {:10}  {:22}  {:6}  {}"
-_HEADINGS: Final = ("TIME", "API", "REVISION", "STATE BEFORE", "ACTION", "KEYS")
 
 
 class _Printer:
     """Prints the changes from `since_ms` on, and looks for accidents among them."""
 
-    def __init__(self, timeline: str, since_ms: int, spool: Spool, *, is_json: bool) -> None:
+    def __init__(self, timeline: str, since_ms: int, spool: Spool, table: Table | None) -> None:
+        """Without a table, the changes are printed as JSON."""
         self.is_empty = True
         self.finder = AccidentFinder()
         self.rehearsal = Rehearsal(spool)
         self._timeline = timeline
         self._since_ms = since_ms
-        self._is_json = is_json
+        self._table = table
 
     def report(self, entry: Changes, deletion: Deletion | None) -> None:
         is_listed = (deletion.last if deletion else entry).time_ms >= self._since_ms
         if is_listed:
             self.finder.add(entry, deletion)
-        if is_listed and deletion is not None and deletion.is_one_row and not self._is_json:
+        if is_listed and deletion is not None and deletion.is_one_row and self._table:
             if entry is deletion.first:
-                self._print(_row_of_run(deletion))
+                self._print(self._table.format_run(deletion))
             puts = [change for change in entry.changes if change.action == "put"]
             entry = entry._replace(changes=[put for put in puts if put.key not in entry.marked])
         if entry.time_ms >= self._since_ms:
             for change in entry.changes:
-                if self._is_json:
-                    self._print(json.dumps(self._json_of(entry, change)))
+                if self._table is None:
+                    self._print(json.dumps(json_of(self._timeline, entry, change)))
                 else:
-                    self._print(_row(entry, change))
+                    self._print(self._table.format_change(entry, change))
 
     def _print(self, row: str) -> None:
-        if self.is_empty and not self._is_json:
-            say(_ROW.format(*_HEADINGS))
+        if self.is_empty and self._table:
+            say(self._table.headings)
         self.is_empty = False
         say(row)
-
-    def _json_of(self, entry: Changes, change: Change) -> dict[str, Any]:
-        is_v3 = change.api == "v3"
-        revision_before = entry.revision - 1 if is_v3 else entry.revision
-        return {
-            "time": format_time_ms(entry.time_ms),
-            "api": change.api,
-            "timeline": self._timeline,
-            "revision": entry.revision if is_v3 else None,
-            "index": entry.log_index,
-            "before": {"revision": revision_before, "index": entry.log_index - 1},
-            "action": change.action,
-            "key": _decode(change.key),
-            "lastKey": _decode(change.last_key) or None,
-            "count": change.key_count or None,
-            "valueBytes": change.value_bytes,
-            "lease": _lease_text(change.lease) if change.lease else None,
-            "user": _decode(change.user) or None,
-        }
-
-
-def _decode(data: bytes) -> str:
-    return data.decode("utf-8", "backslashreplace")
-
-
-def _lease_text(lease: int) -> str:
-    return f"{lease % 2**64:016x}"
-
-
-def _row(entry: Changes, change: Change, span: str = "") -> str:
-    keys = _decode(change.key)
-    notes = []
-    if change.last_key:
-        keys = f"{change.key_count:,} keys, from {keys} to {_decode(change.last_key)}"
-    elif change.key_count != 1:
-        notes.append(f"with {change.key_count - 1:,} below it" if change.key_count else "directory")
-    if change.value_bytes is not None:
-        notes.append(size_text(change.value_bytes))
-    if change.lease:
-        notes.append(f"lease {_lease_text(change.lease)}")
-    if change.user:
-        notes.append(f"user {_decode(change.user)}")
-    text = escape_unprintable(f"{keys} ({', '.join(notes)})" if notes else keys)
-    shown = format_time_ms(entry.time_ms)
-    revision = span or (str(entry.revision) if change.api == "v3" else "-")
-    before = f"{'--rev' if change.api == 'v3' else '--log-index'} {entry.position - 1}"
-    return _ROW.format(shown, change.api, revision, before, change.action, text)
-
-
-def _row_of_run(run: Deletion) -> str:
-    first = run.first.changes[0]
-    change = Change(first.api, "delete", run.lowest, run.highest, run.key_count, user=first.user)
-    return _row(run.first, change, f"{run.first.position}..{run.last.position}")
 
 
 def _note(text: str) -> None:
@@ -164,7 +107,15 @@ def _route_through(timeline: str, span: Range, since_ms: int) -> Route:
     return Route(timeline, end, span, checkpoints, None)
 
 
-def _list(archive: Archive, route: Route, scope: Scope, path: bytes, printer: _Printer) -> None:
+def _list(
+    archive: Archive,
+    route: Route,
+    scope: Scope,
+    path: bytes,
+    printer: _Printer,
+    *,
+    keeps_values: bool,
+) -> None:
     """Report the changes along a route. Raises: BackupError, which names all damage."""
     problems = list[str]()
     grouper = DeletionGrouper(printer.report)
@@ -178,6 +129,7 @@ def _list(archive: Archive, route: Route, scope: Scope, path: bytes, printer: _P
         state = load_any(SparseLoader(once, route, versions, scope), route, problems)
         if state is not None:
             collector = ChangeCollector(state, scope, path, report)
+            collector.keeps_values = keeps_values
             collector.on_missed = lambda api, key: rehearsal.add((api, key))
             try:
                 is_complete = replay(once, state, route.span, route.point, problems.append)
@@ -213,12 +165,16 @@ def _run(invocation: Invocation) -> int:
     low = os.fsencode(prefix)
     interval = None if values["api"] == "v2" else KeyInterval(low, prefix_end(low))
     scope = Scope(interval, has_v2=values["api"] != "v3")
+    path = v2_path_of(prefix)
+    table = None
+    if values["write-out"] != "json":
+        table = Table(has_v3=interval is not None and has_v3_writes(catalog))
     with spooling() as spool:
-        printer = _Printer(catalog.timeline, since_ms, spool, is_json=values["write-out"] == "json")
+        printer = _Printer(catalog.timeline, since_ms, spool, table)
         for span in catalog.ranges():
             if span.segments and span.last_time_ms >= since_ms:
                 route = _route_through(catalog.timeline, span, since_ms)
-                _list(archive, route, scope, v2_path_of(prefix), printer)
+                _list(archive, route, scope, path, printer, keeps_values=values["values"])
         runs = printer.finder.finish()
         accidents, omitted_count = choose(runs, printer.rehearsal, prefix, values["accidents"])
     if printer.is_empty:
@@ -274,6 +230,7 @@ COMMAND: Final = Command(
             parser=_parse_api,
             value_name="API",
         ),
+        Flag("values", False, "Show each key's value before and after the change."),
         Flag(
             "accidents",
             5,

@@ -27,9 +27,9 @@ def operator(member: Member, tmp_path: Path) -> Operator:
     return Operator(tmp_path, {"ETCDCTL_ENDPOINTS": member.client_url})
 
 
-def last_audit_line(operator: Operator) -> dict[str, object]:
-    """Return the newest line about the key, once a change by `alice` is recorded."""
-    search = block("grep -h").replace("/var/lib/etcdpy/", "").strip()
+def find_audit_line(operator: Operator, field: str) -> dict[str, object]:
+    """Return the line with this field, once it is recorded."""
+    search = block("grep -h").replace("/var/lib/etcdpy/", "").replace('"index":13', field).strip()
     line: dict[str, object] = json.loads(operator.wait_for(f"{search} || true", ".*alice.*")[0])
     return line
 
@@ -75,18 +75,14 @@ def test_the_author_and_the_old_value_of_a_v2_key_are_found(
     def read() -> dict[str, object]:
         return http(member, "GET", key, authorization=basic("root:secret")).json()["node"]
 
-    before = operator.wait_for(block("--api v2"), r"(?:.* v2 +- +(--log-index \d+) +put .*\n){3}")[
-        1
-    ]
-    line = last_audit_line(operator)
+    row = r' (--log-index \d+) +put +/app/db/port \(index (\d+), 4 B\): "5432" -> "9999"'
+    before, index = operator.wait_for(block("--values"), row).groups()
+    line = find_audit_line(operator, f'"index":{index}')
     assert (line["api"], line["client"], line["user"]) == ("v2", "127.0.0.1", "alice")
     assert line["index"] == read()["modifiedIndex"]
 
-    show = block("--log-index 16").replace("--log-index 16", before)
-    show = f"ETCDCTL_USERNAME=root:secret {show}"
-    assert {"-9999", "+5432"} <= set(operator.run(show).split())
-    assert read()["value"] == "9999"
-    operator.run(show.replace("--dry-run", ""))
+    restore = block("--log-index 16").replace("--log-index 16", before)
+    operator.run(f"ETCDCTL_USERNAME=root:secret {restore}")
     assert read()["value"] == "5432"
 
 
@@ -103,12 +99,11 @@ def test_the_author_and_the_old_value_of_a_v3_key_are_found(member: Member, tmp_
     operator = Operator(tmp_path, variables)
     operator.run("etcdctl put /app/db/port 9999")
 
-    row = r" v3 +(\d+) +(--rev \d+) +put +/app/db/port \(4 B, user alice\)"
-    revision, before = operator.wait_for(block("--api v3"), row).groups()
-    line = last_audit_line(operator)
+    row = r" v3 +(\d+) +(--rev \d+) +put +/app/db/port \(4 B, user alice\): .5432. -> .9999."
+    revision, before = operator.wait_for(block("--values"), row).groups()
+    line = find_audit_line(operator, f'"revision":{revision}')
     assert (line["client"], line["revision"]) == ("127.0.0.1", int(revision))
 
-    show = block("--rev 811").replace("--rev 811", before)
-    assert {"-9999", "+5432"} <= set(operator.run(show).split())
-    operator.run(show.replace("--dry-run", ""))
+    restore = block("--log-index 16").replace("--log-index 16", before)
+    operator.run(restore.replace("ETCDCTL_API=2 ", ""))
     assert operator.run("etcdctl get /app/db/port") == "/app/db/port\n5432\n"

@@ -91,6 +91,10 @@ def test_v3_changes_are_listed_and_a_large_deletion_is_one_row(tmp_path, log):
         "valueBytes": None,
         "lease": None,
         "user": None,
+        "modifiedIndex": None,
+        "ttl": None,
+        "prevValue": None,
+        "value": None,
     }
     for flags in (["--api", "v2"], ["--since", "1s"]):
         lines, errors = log("/app/", *flags)
@@ -111,11 +115,43 @@ def test_v2_changes_include_expiry_and_the_removal_of_a_parent(tmp_path, log):
     cluster.ship()
     rows = rows_of(log("/top/app/")[0])
     assert rows[:1] + rows[12:] == [
-        "v2 - --log-index 1 put /top/app/a/b (1 B)",
+        "v2 - --log-index 1 put /top/app/a/b (index 1, 1 B)",
         "v2 - --log-index 14 expire 11 keys, from /top/app/00 to /top/app/10",
-        "v2 - --log-index 15 delete /top/ (with 4 below it)",
+        "v2 - --log-index 15 delete /top/ (with 4 below it, index 25)",
     ]
     assert log("/top/app/", "--api", "v3")[0] == []
+
+
+def test_values_are_shown_only_on_request(tmp_path, log):
+    cluster = started(tmp_path)
+    with_ttl = {"now_ns": 2 * 10**18, "expiration_ns": 2 * 10**18 + 60 * 10**9}
+    apply_v2(cluster, CommandKind.SET, b"/app/a", value=b"")
+    apply_v2(cluster, CommandKind.SET, b"/app/a", value=b'"x"\n\xff', **with_ttl)
+    apply_v2(cluster, CommandKind.DELETE, b"/app/a")
+    cluster.put(b"/app/old", b"new")
+    cluster.apply_v3(v3.DELETE_RANGE, rpc.DeleteRangeRequest(key=b"/app/old"))
+    cluster.ship()
+    assert [row for row in log("/app/")[0] if "->" in row] == []
+    assert rows_of(log("/app/", "--values")[0]) == [
+        'v2 - --log-index 1 put /app/a (index 1, 0 B): none -> ""',
+        r'v2 - --log-index 2 put /app/a (index 2, TTL 60, 5 B): "" -> "\"x\"\n\xff"',
+        r'v2 - --log-index 3 delete /app/a (index 3): "\"x\"\n\xff" -> none',
+        'v3 3 --rev 2 put /app/old (3 B): "" -> "new"',
+        'v3 4 --rev 3 delete /app/old: "new" -> none',
+    ]
+    row = json.loads(log("/app/", "--values", "-w", "json")[0][1])
+    assert (row["modifiedIndex"], row["ttl"], row["prevValue"]) == (2, 60, "")
+
+
+def test_the_revision_is_left_out_without_v3_data(tmp_path, log):
+    cluster = backups.Source(tmp_path)
+    apply_v2(cluster, CommandKind.SET, b"/old")
+    cluster.checkpoint()
+    apply_v2(cluster, CommandKind.SET, b"/app", value=b"1")
+    cluster.ship()
+    lines, _ = log("/app")
+    assert "REVISION" not in lines[0]
+    assert rows_of(lines) == ["v2 --log-index 1 put /app (index 2, 1 B)"]
 
 
 def test_gaps_other_timelines_and_damage_are_reported(tmp_path, log):
@@ -255,7 +291,7 @@ def test_a_run_of_v2_deletions_is_one_row(tmp_path, log):
     cluster.ship()
     lines, errors = log("/app")
     assert rows_of(lines)[12:] == [
-        "v2 14..24 --log-index 13 delete 11 keys, from /app/01 to /app/11"
+        "v2 - --log-index 13 delete 11 keys, from /app/01 to /app/11 (--deleted 14..24)"
     ]
     assert suggested(errors) == ({path.decode(): b"v" for path in paths[1:]}, [])
 

@@ -48,7 +48,8 @@ class Change(NamedTuple):
     """A change to `key`, or the deletion of `key_count` keys from `key` to `last_key`.
 
     `action` is `put`, `delete`, `expire` or `revoke`. A v2 directory's `key` ends with a slash, and
-    its `key_count` includes all below it. That count is 0 if it is unknown.
+    its `key_count` includes all below it. That count is 0 if it is unknown. Only v2 has
+    `modified_index` and `ttl_s`. The values are kept only on request, and for a single key.
     """
 
     api: str
@@ -59,6 +60,10 @@ class Change(NamedTuple):
     value_bytes: int | None = None
     lease: int = 0
     user: bytes = b""
+    modified_index: int | None = None
+    ttl_s: int | None = None
+    prev_value: bytes | None = None
+    value: bytes | None = None
 
 
 class Changes(NamedTuple):
@@ -108,6 +113,8 @@ class ChangeCollector:
         self.save: Callable[[bytes], int] | None = None
         #: Called with the API and each key that a request has tried in vain to delete.
         self.on_missed: Callable[[str, bytes], None] | None = None
+        #: Whether each change gets the key's values before and after it.
+        self.keeps_values = False
         self.tree_copy = TreeCopy(state.tree, path)
         self._touches: list[Touch] = []
         self._command: Command | None = None
@@ -134,16 +141,18 @@ class ChangeCollector:
             return
         pair = decode_kv(version)
         user = command.user
-        before = None if pair.version == 1 else self._previous(key)
+        previous = None if pair.version == 1 else self._load_previous(key)
+        before = None if previous is None else self._version_of(previous)
+        prev_value = decode_kv(previous).value if previous and self.keeps_values else None
         after = Version(hash(pair.value), pair.lease) if pair.version else None
         if before or after:
             self._touches.append(Touch(key, before, after))
         self._command = command
         if pair.version:
-            size = len(pair.value)
-            self._puts.append(
-                Change("v3", "put", key, value_bytes=size, lease=pair.lease, user=user)
-            )
+            put = Change("v3", "put", key, value_bytes=len(pair.value), lease=pair.lease, user=user)
+            if self.keeps_values:
+                put = put._replace(prev_value=prev_value, value=pair.value)
+            self._puts.append(put)
             if self._marks.get(key) == pair.mod_revision:
                 self._marked.append(key)
             return
@@ -155,17 +164,18 @@ class ChangeCollector:
             if isinstance(request, LeaseRevoke):  # only the leader's revocation has a term
                 action = "expire" if request.term else "revoke"
                 lease = request.id
-            self._deletions.append(Change("v3", action, key, lease=lease, user=user))
+            deletion = Change("v3", action, key, lease=lease, user=user, prev_value=prev_value)
+            self._deletions.append(deletion)
 
-    def _previous(self, key: bytes) -> Version | None:
+    def _load_previous(self, key: bytes) -> bytes | None:
         """Read the version that the current revision has replaced. No compaction is that recent."""
         store = self._state.store
         entries = store.page(key, key + b"\0", store.revision - 1, 1).kvs
-        if not entries:
-            return None
-        encoded = store.engine.load(entries[0])
+        return store.engine.load(entries[0]) if entries else None
+
+    def _version_of(self, encoded: bytes) -> Version:
         pair = decode_kv(encoded)
-        is_object = key.startswith(KUBERNETES_ROOT) or pair.value.startswith(_OBJECT_STARTS)
+        is_object = pair.key.startswith(KUBERNETES_ROOT) or pair.value.startswith(_OBJECT_STARTS)
         place = self.save(encoded) if self.save else 0
         return Version(hash(pair.value), pair.lease, place=place, is_kubernetes=is_object)
 
@@ -206,7 +216,8 @@ class ChangeCollector:
         changes = self._deletions
         keys = self._deleted
         if len(keys) > LISTED_DELETIONS_MAX:
-            changes = [changes[0]._replace(key=min(keys), last_key=max(keys), key_count=len(keys))]
+            summary = changes[0]._replace(key=min(keys), last_key=max(keys), key_count=len(keys))
+            changes = [summary._replace(prev_value=None)]
         changes += self._puts
         self._puts = []
         self._deletions = []
@@ -216,7 +227,9 @@ class ChangeCollector:
         tree = self._state.tree
         removed_count = self._node_count - tree.usage.keys if len(self._events) == 1 else 0
         changes = [
-            _change_of(event, removed_count) for event in self._events if self._concerns(event)
+            _change_of(event, removed_count, keeps_values=self.keeps_values)
+            for event in self._events
+            if self._concerns(event)
         ]
         self._touches = [touch for event in self._events for touch in self.tree_copy.apply(event)]
         self._events.clear()
@@ -277,12 +290,19 @@ def _keys_to_delete(entry: Entry) -> Iterator[tuple[str, bytes]]:
             yield "v2", command.path.removeprefix(KEYS_ROOT)
 
 
-def _change_of(event: events.Event, removed_count: int) -> Change:
+def _change_of(event: events.Event, removed_count: int, *, keeps_values: bool) -> Change:
     node = event.node
     key = node.key.removeprefix(KEYS_ROOT)
     if node.is_dir:
         key += b"/"
-    if event.action not in events.REMOVALS:
-        return Change("v2", "put", key, value_bytes=None if node.value is None else len(node.value))
-    action = "expire" if event.action == events.EXPIRE else "delete"
-    return Change("v2", action, key, key_count=removed_count if node.is_dir else 1)
+    if event.action in events.REMOVALS:
+        action = "expire" if event.action == events.EXPIRE else "delete"
+        change = Change("v2", action, key, key_count=removed_count if node.is_dir else 1)
+    else:
+        value_bytes = None if node.value is None else len(node.value)
+        ttl_s = None if node.expiration_ns is None else node.ttl_s
+        change = Change("v2", "put", key, value_bytes=value_bytes, ttl_s=ttl_s)
+    if keeps_values:
+        prev_value = event.prev_node.value if event.prev_node else None
+        change = change._replace(prev_value=prev_value, value=node.value)
+    return change._replace(modified_index=node.modified_index)
