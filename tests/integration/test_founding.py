@@ -37,7 +37,7 @@ def start_empty_and_alone(member):
     wipe(member)
     member.peers = [f"{member.name}={member.peer_url}"]
     # A slow machine must not make another member's dials seem to persist.
-    member.constants["etcdpy.server.member.admission.PERSISTENCE_S"] = (600, 3600)
+    member.constants["etcdpy.server.start.dials.PERSISTENCE_S"] = (600, 3600)
     member.start()
 
 

@@ -58,17 +58,16 @@ def test_a_dial_that_could_stop_a_founder_needs_the_token(headers):
     async def test():
         async with lone_member() as node:
             transport = node.transport
-            noticed = []
+            dials = []
             transport.proofs = Proofs(transport.identity.store_id, b"token")
-            transport.is_contestable = lambda: True
-            transport.on_handshake = transport.on_misaddressed = noticed.append
-            transport.on_foreign = lambda found, _: noticed.append(found)
+            transport.needs_proof = lambda: True
+            transport.on_dial = dials.append
             response = await send_request(node, f"GET {PATH}", headers)
-            assert (response.status, noticed) == (404, [])
+            assert response.status == 404
             assert "neither the join token" in response.message
             assert PROOFS.lower() not in response.headers
             await send_request(node, f"POST {CLAIM_PATH}", headers)
-            assert noticed == []
+            assert [dial.is_proven for dial in dials] == [False]
 
     run(test)
 

@@ -120,8 +120,3 @@ def stale_member_vouches(patches: Patches) -> None:
 @mutant("voters change while an admission is not in the log")
 def change_before_binding(patches: Patches) -> None:
     patches.replace(admission, "find_unbound", lambda *_: 0)
-
-
-@mutant("sole founder ignores its former peers")
-def former_peers_ignored(patches: Patches) -> None:
-    patches.replace(admission, "is_former_peer", lambda *_: False)
