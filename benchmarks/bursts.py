@@ -31,7 +31,9 @@ from tests.harness.prelude import with_prelude
 from tests.harness.process import Kind, Limits, wait_until
 from tests.harness.raw_http import connect
 
-UNIT = "ms pause"
+PAUSE = "ms pause"
+#: The pause while the requests arrive, before the event that the case is about.
+ARRIVAL = "ms on arrival"
 #: A listing of this many keys is still rendered in one step.
 KEYS_COUNT = 450
 DEADLINE_S = 120
@@ -79,6 +81,7 @@ class Stage:
         self.stack = stack
         self.member = cluster.leader()
         self.clients: list[BlockingClient] = []
+        self.arrival_ms: float | None = None
 
     def take_pause_ms(self) -> float:
         """Return the member's longest pause since the last call."""
@@ -114,6 +117,11 @@ class Stage:
             before_ns = busy_ns
             time.sleep(0.1)
 
+    def end_arrival(self) -> None:
+        """Wait until all requests are pending, and measure their arrival separately."""
+        self.wait_until_idle()
+        self.arrival_ms = self.take_pause_ms()
+
     @contextlib.contextmanager
     def without_quorum(self) -> Iterator[None]:
         """Freeze the other members, so that all reads wait and are then released together."""
@@ -122,10 +130,10 @@ class Stage:
             member.send_signal(signal.SIGSTOP)
         try:
             yield
-            self.wait_until_idle()
         finally:
             for member in others:
-                member.send_signal(signal.SIGCONT)
+                if member.is_running:
+                    member.send_signal(signal.SIGCONT)
 
 
 def _get(target: str, login: str = "") -> bytes:
@@ -158,6 +166,7 @@ def _release_http(request: bytes, stage: Stage) -> None:
     stage.take_pause_ms()
     with stage.without_quorum():
         _send(sockets, request)
+        stage.end_arrival()
     _expect(sockets, 200)
 
 
@@ -169,6 +178,7 @@ def _release_grpc(request: rpc.RangeRequest, stage: Stage) -> None:
             stream.send(request.SerializeToString(), is_last=True)
         for client in stage.clients:
             client.wait(timeout_s=0)  # this sends what is queued
+        stage.end_arrival()
     for stream in streams:
         status = stream.read_response().status
         assert status.is_ok, status
@@ -182,6 +192,7 @@ def _list_during_election(stage: Stage) -> None:
     with stage.without_quorum():
         leader.kill()
         _send(sockets, _get("/v2/keys/d"))
+        stage.end_arrival()
     _expect(sockets, 200)
     stage.cluster.restart()
 
@@ -191,6 +202,7 @@ def _time_out(stage: Stage) -> None:
     stage.take_pause_ms()
     with stage.without_quorum():
         _send(sockets, _get("/v2/keys/d/0"))
+        stage.end_arrival()
         _expect(sockets, 500)
 
 
@@ -307,4 +319,6 @@ def measure(plan: Plan) -> Iterator[Sample]:
                         case.run(stage)
                         pause_ms = stage.take_pause_ms()
                     print(f"{name}, {contender.name}: {pause_ms:.0f} ms", file=sys.stderr)
-                    yield Sample(name, UNIT, contender.name, pause_ms)
+                    yield Sample(name, PAUSE, contender.name, pause_ms)
+                    if stage.arrival_ms is not None:
+                        yield Sample(name, ARRIVAL, contender.name, stage.arrival_ms)

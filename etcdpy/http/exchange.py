@@ -267,6 +267,19 @@ class Exchange:
             return False
         return not tcp_options.is_closed_by_peer(transport.get_extra_info("socket"))
 
+    def run_in_turn(self, work: Callable[[], None]) -> None:
+        """Continue a request after a wait: now, or when the read budget gives its client a turn.
+
+        One event can end thousands of waits. `work` must handle its own errors.
+        """
+        connection = self.connection
+        budget = connection.server.read_budget
+        if budget.admit_released():
+            work()
+        else:
+            client = connection.origin.http_client(self.head.fields.authorization)
+            budget.wait_released(client, connection, work)
+
     def header(self, name: str) -> str:
         """Return the value of the first header with this name, or an empty string."""
         return self.head.fields.headers.get(name, "")

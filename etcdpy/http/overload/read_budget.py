@@ -6,6 +6,10 @@ clients send. A client or a connection that has used little gets the next turn.
 
 The first iteration of a busy period may also use the rest of the previous budget. In return, an
 uncontended request costs only one reading of the clock.
+
+A read that has waited, usually for the quorum, is released later, and one event can release
+thousands. These have a budget of the same size, so that under a steady load a request does not
+queue a second time. Beyond it, they join the same queue.
 """
 
 from collections import deque
@@ -28,6 +32,8 @@ QUIET_BYTES_MAX: Final = 2 * 1024
 #: Input that arrives within this time is handled together, up to `_BATCH_BYTES_MAX`.
 _BATCH_S: Final = 0.1
 _BATCH_BYTES_MAX: Final = 256 * 1024
+#: How many released reads join the fair queue in one iteration, which takes two milliseconds.
+_QUEUED_PER_ITERATION: Final = 250
 
 
 class ReadBudget:
@@ -36,6 +42,9 @@ class ReadBudget:
     __slots__ = (
         "_end_s",
         "_is_due",
+        "_is_release_due",
+        "_release_end_s",
+        "_released",
         "_soon",
         "clock",
         "cpu_clock",
@@ -61,6 +70,10 @@ class ReadBudget:
         # This equals `_end_s`, but is -inf while connections wait, so that none overtakes them.
         self.until_s = -inf
         self._is_due = False  # `_run` is scheduled or running
+        self._release_end_s = -inf
+        # The arguments of `wait` for each released read that has not joined `waiting` yet.
+        self._released: deque[tuple[Hashable, Hashable, Callable[[], None]]] = deque()
+        self._is_release_due = False  # `_queue_released` is scheduled
 
     def renew(self) -> bool:
         """Begin a new budget if the loop has iterated since the last one; return whether it did."""
@@ -84,6 +97,35 @@ class ReadBudget:
         if not self._is_due:
             self._is_due = True
             self._soon(self._run)
+
+    def admit_released(self) -> bool:
+        """Return whether a released read may run now. If not, pass it to `wait_released`."""
+        now_s = self.clock()
+        if now_s < self._release_end_s:
+            return True
+        if self._is_release_due:  # the loop has not iterated, or earlier reads still wait
+            return False
+        self._is_release_due = True
+        self._soon(self._queue_released)
+        self._release_end_s = now_s + ITERATION_BUDGET_S
+        return True
+
+    def wait_released(
+        self, client: Hashable, connection: Hashable, work: Callable[[], None]
+    ) -> None:
+        """Like `wait`, but cheap enough to be called for thousands of reads in one callback."""
+        assert self._is_release_due
+        self._released.append((client, connection, work))
+
+    def _queue_released(self) -> None:
+        released = self._released
+        for _ in range(min(len(released), _QUEUED_PER_ITERATION)):
+            client, connection, work = released.popleft()
+            self.wait(client, connection, work)
+        if released:
+            self._soon(self._queue_released)
+        else:
+            self._is_release_due = False
 
     def _run(self) -> None:
         waiting = self.waiting

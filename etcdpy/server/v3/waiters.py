@@ -6,6 +6,7 @@ runs its continuation immediately, so it costs no task and no extra event loop i
 
 import asyncio
 from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 from etcdpy.base.error_texts import RAFT_INTERNAL
@@ -46,7 +47,36 @@ class CallWaiter:
         fail_call(self.call, error)
 
 
-class Continuation(CallWaiter):
+class PacedWaiter(CallWaiter):
+    """Waits for its result, and then for its client's turn in the read budget.
+
+    One read index or password check can release thousands of calls. A later read is still
+    linearizable.
+    """
+
+    __slots__ = ()
+
+    def set_result(self, result: Any, /) -> None:
+        """Call `finish`, now or in a later iteration."""
+        self._is_done = True
+        call = self.call
+        call.sender.run_in_turn(call.head.token, partial(self._take_turn, result))
+
+    def _take_turn(self, result: Any) -> None:
+        try:
+            if not self.call.is_over:
+                self.finish(result)
+        except Exception as error:
+            fail_call(self.call, error)
+
+    def set_exception(self, error: EtcdError, /) -> None:
+        """End the call with the error, now or in a later iteration."""
+        self._is_done = True
+        call = self.call
+        call.sender.run_in_turn(call.head.token, partial(fail_call, call, error))
+
+
+class Continuation(PacedWaiter):
     """Continues a gRPC call by passing the result to a function."""
 
     __slots__ = ("_callback",)

@@ -1,5 +1,8 @@
 """A read waits for the quorum unless it says `quorum=false`. The fake backend holds each wait."""
 
+from itertools import count
+from time import perf_counter
+
 import pytest
 
 from etcdpy.base.error_texts import RAFT_INTERNAL, UNAUTHORIZED
@@ -98,6 +101,27 @@ def test_only_the_error_of_a_plain_read_names_quorum_false(server, held, query, 
     assert ("quorum=false" in response.json()["cause"]) == (not query)
     traffic = server.backend.monitor.traffic
     assert (traffic.received[method], traffic.failed[500, method]) == (1, 1)
+
+
+@pytest.mark.parametrize(("method", "target"), READS)
+@pytest.mark.parametrize("status", [200, 500])
+def test_a_burst_of_released_reads_is_answered_in_turns(server, held, method, target, status):
+    ask(server.port, "PUT", "/v2/keys/d/a", "value=1")
+    connections = [begin(server.port, method, target) for _ in range(10)]
+    wait_until(lambda: len(held) == len(connections), DEADLINE_S, "the reads wait")
+    error = EtcdError(RAFT_INTERNAL, b"etcdserver: request timed out")
+
+    def release():
+        server.server.read_budget.clock = count(perf_counter() + 1).__next__  # each takes a second
+        for reader in held:
+            if status == 200:
+                reader.set_result(0)
+            else:
+                reader.set_exception(error)
+        return server.server.serving_count
+
+    assert server.call(release) == len(connections) - 1
+    assert [finish(connection).status for connection in connections] == [status] * len(connections)
 
 
 def test_a_head_that_is_sent_away_gets_no_body(server):
