@@ -13,6 +13,7 @@ class ProcessStat(NamedTuple):
     state: bytes  # one letter, such as `Z` for a zombie
     parent_id: int
     foreground_group_id: int  # of the controlling terminal
+    threads_count: int
     start_ticks: int  # since the machine booted
     virtual_bytes: int
     resident_pages: int
@@ -36,6 +37,7 @@ def read_stat(directory: str) -> ProcessStat | None:
         state=fields[0],
         parent_id=int(fields[1]),
         foreground_group_id=int(fields[5]),
+        threads_count=int(fields[17]),
         start_ticks=int(fields[19]),
         virtual_bytes=int(fields[20]),
         resident_pages=int(fields[21]),

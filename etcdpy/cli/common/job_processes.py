@@ -154,7 +154,8 @@ def _walk_processes() -> Iterator[tuple[Process, int]]:
         seen |= names
         for name in names:
             stat = read_stat(f"/proc/{name}")
-            if stat is not None and stat.state != b"Z":  # a zombie has already exited
+            # The state is that of the first thread, which the others can outlive.
+            if stat is not None and (stat.state != b"Z" or stat.threads_count > 1):
                 yield Process(int(name), stat.start_ticks), stat.parent_id
 
 
@@ -175,5 +176,9 @@ def _read_mark(pid: int) -> int | None:
 
 
 def _read_environment(pid: int) -> set[bytes]:
-    with open(f"/proc/{pid}/environ", "rb") as file:
-        return set(file.read().split(b"\0"))
+    """Return a process's variables. They are unreadable once its first thread has ended."""
+    try:
+        with open(f"/proc/{pid}/environ", "rb") as file:
+            return set(file.read().split(b"\0"))
+    except OSError:
+        return set()

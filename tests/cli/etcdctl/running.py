@@ -93,9 +93,10 @@ def stopped(*members):
 
 
 def is_running(pid):
-    """Return whether a process exists and is no zombie."""
+    """Return whether a process exists and has a thread that is no zombie."""
     try:
         with open(f"/proc/{pid}/stat", "rb") as file:
-            return file.read().rpartition(b")")[2].split()[0] != b"Z"
+            is_zombie = file.read().rpartition(b")")[2].split()[0] == b"Z"
+        return not is_zombie or len(os.listdir(f"/proc/{pid}/task")) > 1
     except OSError:
         return False

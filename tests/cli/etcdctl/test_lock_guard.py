@@ -3,20 +3,31 @@
 import os
 import signal
 import subprocess
+import sys
 from contextlib import suppress
+from pathlib import Path
 
 import psutil
 import pytest
 
+import etcdpy
 from tests.cli.etcdctl.cluster import LEAVES_SOCKETS, started
 from tests.cli.etcdctl.running import OURS, Running, is_running
 from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, wait_until
+from tests.style.files import ROOT
 
 pytestmark = LEAVES_SOCKETS
 
 #: Prints the IDs of an orphan, of a child without the lock's variables, and of the shell.
 STUBBORN_JOB = "trap '' TERM; (sleep 600 & printf '%s ' $!); env -i sleep 600 & echo $! $$; wait"
+#: Prints its ID, and then works in a second thread after the first has ended.
+THREADED_JOB = """
+import ctypes, os, threading, time
+threading.Thread(target=time.sleep, args=[600]).start()
+print(os.getpid(), flush=True)
+ctypes.CDLL(None).pthread_exit(None)
+"""
 
 
 @pytest.fixture(scope="module")
@@ -24,8 +35,20 @@ def ctl(tmp_path_factory):
     yield from started(Kind.ETCDPY, tmp_path_factory)
 
 
-def holding(ctl, name, ttl_s, *command):
-    return Running(OURS, [ctl.member.client_url], "lock", f"--ttl={ttl_s}", name, "--", *command)
+@pytest.fixture
+def packaged(tmp_path):
+    """The words with which the package's launcher starts etcdctl, through a link to Python."""
+    (tmp_path / "etcdctl").symlink_to(Path(sys.executable).resolve())
+    template = (ROOT / "tools/package/launcher.py.in").read_text()
+    script = template.replace("@MODULE@", "etcdpy.cli.etcdctl.__main__")
+    paths = [str(Path(etcdpy.__file__).parent.parent), *sys.path]
+    script = f"import sys\nsys.path[:0] = {paths}\n{script.replace('@FUNCTION@', 'main')}"
+    (tmp_path / "etcdctl.py").write_text(script)
+    return [str(tmp_path / "etcdctl"), "-IB", str(tmp_path / "etcdctl.py"), "etcdctl"]
+
+
+def holding(ctl, name, ttl_s, *command, program=OURS):
+    return Running(program, [ctl.member.client_url], "lock", f"--ttl={ttl_s}", name, "--", *command)
 
 
 def wait_for_end(pids):
@@ -60,6 +83,37 @@ def test_a_child_without_the_environment_ends_although_its_parent_was_killed(ctl
         finally:
             with suppress(psutil.NoSuchProcess):
                 worker.kill()
+
+
+@pytest.mark.parametrize("name", ["PYTHONHOME", "PYTHONPATH", "PYTHONIOENCODING"])
+def test_the_package_leaves_the_variables_of_python_to_the_job(name, ctl, packaged):
+    program = ["env", f"{name}=/nowhere", *packaged]
+    with holding(ctl, name, 600, "printenv", name, program=program) as holder:
+        assert holder.end() == (0, "")
+        assert holder.out == "/nowhere\n"
+
+
+def test_the_job_ends_if_all_processes_named_etcdctl_are_killed(ctl, packaged):
+    with holding(ctl, "named", 600, "sh", "-c", STUBBORN_JOB, program=packaged) as holder:
+        holder.wait_for("\n")
+        etcdctl = psutil.Process(holder.process.pid)
+        assert etcdctl.name() == "etcdctl"
+        for process in [*etcdctl.children(), etcdctl]:
+            if "etcdctl" in " ".join([process.name(), *process.cmdline()]):
+                process.kill()
+        wait_for_end(holder.out.split())
+
+
+@pytest.mark.parametrize("script", ['exec "$@"', '"$@" &'], ids=["child", "orphan"])
+def test_a_job_that_has_outlived_its_first_thread_ends(script, ctl, request):
+    command = ["sh", "-c", script, "sh", sys.executable, "-c", THREADED_JOB]
+    with holding(ctl, request.node.name, 600, *command) as holder:
+        holder.wait_for("\n")
+        job = psutil.Process(int(holder.out))
+        wait_until(lambda: job.status() == psutil.STATUS_ZOMBIE, DEADLINE_S, "a thread has ended")
+        assert is_running(job.pid)
+        holder.process.kill()
+        wait_for_end([job.pid])
 
 
 def test_an_import_does_not_prune_a_lock(ctl, tmp_path):

@@ -20,13 +20,15 @@ class Guard:
         """Start the guard, and wait until it is ready. Raises: CtlError."""
         entries = [entry.hex() for entry in processes.entries]
         arguments = [str(processes.session), str(grace_s), *entries]
-        package_parent = lock_guard.__file__.rsplit(os.sep, lock_guard.__name__.count(".") + 1)[0]
+        # The kernel names a process after its file, and the package's Python is a link named
+        # etcdctl. With that name, the guard would die in the same `pkill -9 etcdctl` as we do.
+        python = os.path.realpath(sys.executable)
         self._input_lock = Lock()
         try:
             # In a session of its own, it gets no signal that is sent to our process group.
             self._process = subprocess.Popen(
-                [sys.executable, "-S", "-P", "-m", lock_guard.__name__, *arguments],
-                env={**os.environ, "PYTHONPATH": package_parent},
+                [python, "-S", "-P", "-m", lock_guard.__name__, *arguments],
+                env=_guard_environment(),
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,
                 bufsize=0,
@@ -70,3 +72,17 @@ class Guard:
         with self._input_lock, suppress(BrokenPipeError):
             if not self._input.closed:
                 self._input.write(f"{line}\n".encode())
+
+
+def _guard_environment() -> dict[str, str]:
+    """Return the variables with which the guard's Python behaves like ours, and finds the guard."""
+    variables = dict(os.environ)
+    if sys.flags.ignore_environment:  # as in the package, where they are meant for another Python
+        variables = {
+            name: text for name, text in variables.items() if not name.startswith("PYTHON")
+        }
+    if sys.dont_write_bytecode:
+        variables["PYTHONDONTWRITEBYTECODE"] = "1"
+    levels_count = lock_guard.__name__.count(".") + 1
+    variables["PYTHONPATH"] = lock_guard.__file__.rsplit(os.sep, levels_count)[0]
+    return variables
