@@ -39,7 +39,7 @@ def test_the_flag_is_optional_but_its_file_must_exist(tmp_path):
         read_join_token(str(tmp_path / "missing"))
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-32"])
 @pytest.mark.parametrize("end", ["", "\n", "\r\n", "\n\n"])
 @pytest.mark.parametrize("password", ["x", " caf\u00e9: $a ", "x" * 72])
 def test_a_byte_order_mark_and_line_ends_are_no_part_of_a_password(

@@ -7,14 +7,15 @@ from contextlib import suppress
 from typing import Final
 
 from etcdpy.base.system.process_stat import read_stat
-from etcdpy.cli.etcdctl.errors import ArgumentsError
+from etcdpy.cli.etcdctl.errors import BAD_INPUT, ArgumentsError, CtlError
+from etcdpy.cli.etcdctl.output.text_input import read_line
 
 #: Programs that run a typed command as another user, and may stay its parent.
 _SUDO_NAMES: Final = (b"sudo", b"sudo-rs", b"doas")
 
 
 def read_password(prompt: str) -> str:
-    """Read a line without echoing it. Return "" at the end of input."""
+    """Read a line without echoing it. Return "" at the end of input. Raises: CtlError."""
     print(prompt, end="", flush=True)
     settings = None
     if sys.stdin.isatty():
@@ -23,11 +24,19 @@ def read_password(prompt: str) -> str:
         silent[3] &= ~termios.ECHO  # the fourth item holds the local modes, `lflag`
         termios.tcsetattr(sys.stdin, termios.TCSADRAIN, silent)
     try:
-        return sys.stdin.readline().rstrip("\r\n")
+        return read_password_line()
     finally:
         if settings is not None:
             termios.tcsetattr(sys.stdin, termios.TCSADRAIN, settings)
         print(flush=True)
+
+
+def read_password_line() -> str:
+    """Return the next line of stdin without its end, or "" if there is none. Raises: CtlError."""
+    line = read_line()
+    if "\0" in line:  # an encoding was not recognized, and nobody could type this password
+        raise CtlError("the password on stdin is not text: save the file as UTF-8", BAD_INPUT)
+    return line.rstrip("\r\n")
 
 
 def can_confirm() -> bool:

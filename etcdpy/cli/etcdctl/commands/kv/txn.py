@@ -6,13 +6,11 @@ Source: spec/v3/etcdctl3.md section 8.
 import os
 import re
 import sys
-from collections.abc import Iterator
 from typing import Final
 
 from etcdpy.base.go.flag_syntax import FlagError
 from etcdpy.base.go.gotext import go_quote
 from etcdpy.base.go.strconv import parse_int
-from etcdpy.base.text_files import decode_lines, describe_undecodable
 from etcdpy.cli.common.flags import parse_flags
 from etcdpy.cli.etcdctl.commands.kv import keys
 from etcdpy.cli.etcdctl.commands.shell.help import usage
@@ -20,6 +18,7 @@ from etcdpy.cli.etcdctl.commands.timeouts import has_timeout
 from etcdpy.cli.etcdctl.errors import BAD_INPUT, CtlError
 from etcdpy.cli.etcdctl.invocation import Invocation
 from etcdpy.cli.etcdctl.output.formats import Lines, Output, header_fields
+from etcdpy.cli.etcdctl.output.text_input import read_line
 from etcdpy.cli.etcdctl.parsing.command_table import COMMANDS, EXTENSION_FLAGS, flags_of
 from etcdpy.cli.etcdctl.parsing.quoting import split_words, unquote
 from etcdpy.pb import requests
@@ -54,13 +53,12 @@ def txn(invocation: Invocation) -> None:
     invocation.require_arguments(0, 0, "txn command does not accept argument")
     request = TxnRequest()
     is_interactive = invocation.options.is_on("interactive")
-    given = _read_lines()
     _prompt(is_interactive, "compares:")
-    request.compare = [_compare_of(line) for line in _read_part(given, "comparisons")]
+    request.compare = [_compare_of(line) for line in _read_part("comparisons")]
     _prompt(is_interactive, "success requests (get, put, del):")
-    request.success = [_request_of(line) for line in _read_part(given, "success requests")]
+    request.success = [_request_of(line) for line in _read_part("success requests")]
     _prompt(is_interactive, "failure requests (get, put, del):")
-    request.failure = [_request_of(line) for line in _read_part(given, _LAST_PART)]
+    request.failure = [_request_of(line) for line in _read_part(_LAST_PART)]
     client = invocation.client
     response = client.call(
         "KV/Txn", request.encode(), TxnResponse, has_deadline=has_timeout(invocation)
@@ -73,20 +71,11 @@ def _prompt(is_interactive: bool, text: str) -> None:
         print(text, flush=True)
 
 
-def _read_lines() -> Iterator[bytes]:
-    """Yield the lines of stdin as UTF-8, in which invalid bytes stay. Raises: CtlError."""
-    try:
-        for line in decode_lines(sys.stdin.buffer, "surrogateescape"):
-            yield line.encode(errors="surrogateescape")
-    except UnicodeDecodeError as error:
-        raise CtlError(f"stdin is {describe_undecodable(error)}", BAD_INPUT) from None
-
-
-def _read_part(given: Iterator[bytes], part: str) -> list[str]:
+def _read_part(part: str) -> list[str]:
     """Return the lines up to the next blank line. Raises: CtlError."""
     lines = list[str]()
     while True:
-        line = os.fsdecode(next(given, b""))
+        line = read_line()
         # A file may lack its last blank line. Anywhere else the input may have been truncated, and
         # on a terminal Ctrl-D cancels.
         is_complete = not line and part == _LAST_PART and not sys.stdin.isatty()
