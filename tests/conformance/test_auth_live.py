@@ -223,7 +223,7 @@ WHILE_OFF = {
         role("r2", grant=kv(["/y"])),
         role("r2", grant=kv(["/y"])),
         role("r2", grant=kv(None, ["/q", "/q"])),
-        role("r2", grant=kv(["/z"], ["/w"]), revoke=kv(["/y", "/none"])),
+        role("r2", grant=kv(["/z"], ["/w"]), revoke=kv(["/y", "/w"])),
         role("r2", revoke=kv(["/none"])),
         role("r2", revoke=kv(None, ["/none"])),
         role("r2", grant=kv(["/n"]), revoke=kv(["/n"])),
