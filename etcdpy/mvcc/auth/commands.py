@@ -11,7 +11,7 @@ from typing import Final
 from etcdpy.base.levels import V3_ENGINE
 from etcdpy.base.machine import EntryPosition
 from etcdpy.mvcc.auth.permissions import Permission
-from etcdpy.mvcc.auth.requests import Action, UserRequest
+from etcdpy.mvcc.auth.requests import Action, UserRequest, ended_token_of
 from etcdpy.mvcc.auth.users import ROOT, Login, User, Users
 from etcdpy.mvcc.results import Result
 from etcdpy.mvcc.store import Store
@@ -83,7 +83,9 @@ def _log_in(users: Users, request: UserRequest, position: EntryPosition) -> None
     _require(users.is_enabled, AUTH_DISABLED)
     user = users.by_name.get(request.user)
     _require(user is not None and user.since == request.since, AUTH_FAILED)
-    users.logins.append(Login(request.secret, request.user, position.index, position.term))
+    ended_token = ended_token_of(request)
+    login = Login(request.secret, request.user, position.index, position.term, ended_token)
+    users.logins.append(login)
 
 
 # Each function below returns whether the auth revision must be incremented.

@@ -81,6 +81,24 @@ class UserRequest(V3Request):
         )
 
 
+def logout_request(user: bytes, since: int, token_id: bytes, random_digest: bytes) -> UserRequest:
+    """Return the request that ends one of a user's tokens at every member.
+
+    It is stored as a login with `random_digest`, for which nobody has a token, and `key` names the
+    token to end. Tokens are not replicated state, so a member that ignores `key`, as release 2.0
+    does, still has the same state and result.
+    """
+    request = UserRequest(Action.LOG_IN, user, secret=random_digest)
+    request.since = since
+    request.key = token_id
+    return request
+
+
+def ended_token_of(login: UserRequest) -> bytes:
+    """Return the `token_id` of a `logout_request`, or b"" for an ordinary login."""
+    return login.key
+
+
 def read_user_request(data: bytes) -> UserRequest:
     """Decode a UserRequest. Raises: MalformedError."""
     request = UserRequest(Action.ENABLE)

@@ -46,12 +46,16 @@ class User:
 
 
 class Login(NamedTuple):
-    """An applied login: the digest of its token, the user, and the entry's index and term."""
+    """An applied login: the digest of its token, the user, and the entry's index and term.
+
+    A logout is a login with an `ended_token`, which is what a token provider's `id_of` returns.
+    """
 
     digest: bytes
     user: bytes
     index: int  # type: ignore[assignment]  # hides tuple.index
     term: int
+    ended_token: bytes = b""
 
 
 class Users:

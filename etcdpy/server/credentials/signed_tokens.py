@@ -1,15 +1,18 @@
 """JSON Web Tokens (JWT) for v3 authentication, signed with a key from a file.
 
 A token is valid on every member that has the key, until it expires or any user, role or permission
-changes.
+changes. A member also rejects the tokens of the logouts that it has applied since its start.
 
 Source: spec/v3/auth.md section 3.
 """
 
 import json
+import math
 import time
+from collections.abc import Collection
 from typing import Any, Final
 
+from etcdpy.mvcc.auth.users import Login
 from etcdpy.server.credentials.simple_tokens import TokenIdentity
 from etcdpy.server.settings.flags.tokens import TOKEN_TTL_S
 
@@ -35,22 +38,23 @@ class SignedTokens:
 
         self._signer = Signer(algorithm, private_key, public_key)
         self._ttl_s = TOKEN_TTL_S if ttl_s is None else ttl_s
+        # The payloads of the tokens that a logout has ended, and when they expire anyway.
+        self._ended: dict[bytes, float] = {}
 
     def sign(self, user: bytes, auth_revision: int) -> str:
         """Return a new token for `user`. Raises: VerifyOnlyError."""
         if not self._signer.can_sign:
             raise VerifyOnlyError
-        claims = {
-            "exp": int(time.time() + self._ttl_s),
-            "revision": auth_revision,
-            "username": user.decode(),
-        }
-        return self._signer.sign(json.dumps(claims, separators=(",", ":")).encode())
+        expires_s = int(time.time() + self._ttl_s)
+        # Two logins within a second have the same payload, and the first may have logged out.
+        while (payload := _payload_of(user, auth_revision, expires_s)) in self._ended:
+            expires_s += 1
+        return self._signer.sign(payload)
 
     def find(self, token: bytes) -> TokenIdentity | None:
         """Return the user that a token identifies, or None if it is invalid or has expired."""
         payload = self._signer.find_payload(token)
-        if payload is None:
+        if payload is None or payload in self._ended:
             return None
         try:
             claims = json.loads(payload)
@@ -70,6 +74,35 @@ class SignedTokens:
         """Return the user of a valid token, else b""."""
         bearer = self.find(token)
         return b"" if bearer is None else bearer.user
+
+    def id_of(self, token: bytes) -> bytes:
+        """Return the name of a valid token in a logout: its payload, which is no secret.
+
+        The whole token would not do, because one payload can have several valid signatures.
+        """
+        return self._signer.find_payload(token) or b""
+
+    def on_logins(self, logins: Collection[Login]) -> None:
+        """Remember the tokens of newly applied logouts until they expire."""
+        for login in logins:
+            if login.ended_token:
+                self._ended[login.ended_token] = _expiry_of(login.ended_token)
+        now_s = time.time()
+        self._ended = {payload: end_s for payload, end_s in self._ended.items() if end_s > now_s}
+
+
+def _payload_of(user: bytes, auth_revision: int, expires_s: int) -> bytes:
+    claims = {"exp": expires_s, "revision": auth_revision, "username": user.decode()}
+    return json.dumps(claims, separators=(",", ":")).encode()
+
+
+def _expiry_of(token_id: bytes) -> float:
+    """Return when a token expires, or 0 if it is a simple token of another member."""
+    try:
+        expires_s: float = json.loads(token_id).get("exp", math.inf)
+    except ValueError:
+        return 0.0
+    return expires_s
 
 
 def _is_current(claims: dict[str, Any], now_s: float) -> bool:

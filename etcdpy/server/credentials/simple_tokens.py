@@ -1,8 +1,8 @@
 """Simple tokens for v3 authentication: 16 random letters and the log index of the login.
 
 Every member applies each login and stores the digest of its token. A token expires on a member when
-it has not been used there for the TTL, when the user's password changes, and when the process
-exits: logins that are replayed from the log at a restart are ignored.
+it has not been used there for the TTL, at a logout, when the user's password changes, and when the
+process exits: logins that are replayed from the log at a restart are ignored.
 
 Source: spec/v3/auth.md section 3.
 """
@@ -95,11 +95,18 @@ class SimpleTokens:
         is_valid = self._kv_machine.store.users.is_login_valid(login.user, login.index)
         return login.user if is_valid else b""
 
+    def id_of(self, token: bytes) -> bytes:
+        """Return the name of a valid token in a logout, from which it cannot be recovered."""
+        return digest_of(token.partition(b".")[0])
+
     def _on_logins(self, logins: Collection[Login]) -> None:
-        """Store the tokens of newly applied logins."""
+        """Store the tokens of newly applied logins, and remove those of logouts."""
         self._remove_expired()
         end_s = self._now_s() + self._ttl_s
         for login in logins:
+            if login.ended_token:
+                self._known.pop(login.ended_token, None)
+                continue
             # Ignore logins that were in the log at startup. The term is compared too, because a
             # later leader may replace the uncommitted tail of the log and reuse its indexes.
             if login.index > self._since or login.term > self._since_term:

@@ -27,6 +27,10 @@ class NoTokens:
         """Return b"", because no token is valid."""
         return b""
 
+    def id_of(self, token: bytes) -> bytes:
+        """Return b"", because no token is valid."""
+        return b""
+
 
 Tokens = SimpleTokens | SignedTokens | NoTokens
 
@@ -52,7 +56,9 @@ def open_tokens(
     public_key = _read(options.public_key)
     if not private_key and (not public_key or options.sign_method.startswith("HS")):
         raise StartFailedError("auth: missing key data")
-    return SignedTokens(options.sign_method, private_key, public_key, options.ttl_s)
+    tokens = SignedTokens(options.sign_method, private_key, public_key, options.ttl_s)
+    kv_machine.on_logins = tokens.on_logins
+    return tokens
 
 
 def _read(path: str) -> bytes:
