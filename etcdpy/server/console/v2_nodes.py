@@ -82,6 +82,7 @@ def list_page(
     if now_ns is not None and directory is not None and directory.children is not None:
         page["directory"] = {
             "ttl_ms": _ttl_ms(directory.expiration_ns, now_ns),
+            "expiration_ms": _ttl_ms(directory.expiration_ns, 0),
             "parent_ttl_ms": _parent_ttl_ms(tree, path, now_ns),
         }
     return page

@@ -7,8 +7,11 @@ import urllib.request
 from typing import TYPE_CHECKING, Any
 from urllib.parse import quote, urlencode
 
+from etcdpy import Server
 from etcdpy.testing import Etcd
 from tests.harness.deadlines import DEADLINE_S
+from tests.harness.process import Member
+from tests.server.console.requests import send
 
 if TYPE_CHECKING:
     from playwright.sync_api import Locator, Page
@@ -70,6 +73,17 @@ def enable_v2_auth(etcd: Etcd, patterns: list[str]) -> None:
     put("enable")
 
 
+def enable_v3_auth(etcd: Etcd | Server | Member) -> None:
+    """Add root and alice, whose passwords are their names."""
+    for path, body in (
+        ("user/add", {"name": "root", "password": "root"}),
+        ("user/add", {"name": "alice", "password": "alice"}),
+        ("user/grant", {"user": "root", "role": "root"}),
+        ("enable", {}),
+    ):
+        assert send(etcd.client_url, "POST", f"/v3/auth/{path}", None, body).status == 200
+
+
 class KeysPage:
     """The key browser of one member and API."""
 
@@ -93,6 +107,11 @@ class KeysPage:
         self.page.get_by_label("User name").fill(user)
         self.page.get_by_label("Password").fill(password)
         self.page.keyboard.press("Enter")
+
+    def log_out(self) -> None:
+        with self.page.expect_event("load"):
+            self.click("Log out")
+        self.page.get_by_role("heading", name="Log in").wait_for()
 
     def row(self, name: str) -> Locator:
         return self.tree.get_by_role("treeitem").filter(has=self.page.get_by_text(name, exact=True))

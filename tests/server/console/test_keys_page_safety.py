@@ -64,7 +64,7 @@ def test_a_member_without_a_leader_does_not_claim_to_be_current(page: Page) -> N
         expect(KeysPage(page, shown).open(key=b"k").value).to_have_text("value")
         for member in others:
             cluster.kill(member)
-        expect(page.get_by_text("No leader")).to_be_visible()
+        expect(page.locator(".keys-live").get_by_text("No leader")).to_be_visible()
         cluster.restart(others[0])
         expect(page.locator(".keys-live")).to_be_empty()
 
@@ -106,8 +106,8 @@ def test_a_guests_unsaved_text_is_kept_only_for_the_user_who_logs_in_next(
     keys.log_in("alice", "alice")
     expect(page.locator(".identity")).to_contain_text("alice")
     expect(keys.editor).to_have_value("unsaved")
-    keys.click("Log out")
-    keys.log_in(*ROOT)
+    keys.log_out()
+    keys.open(key=b"/k").log_in(*ROOT)
     expect(keys.value).to_have_text("stored")
 
 

@@ -6,24 +6,18 @@ from typing import TYPE_CHECKING
 import pytest
 
 from etcdpy.testing import Etcd
-from tests.server.console.keys_page import KeysPage, browse_v2, enable_v2_auth, put_v2
-from tests.server.console.requests import send
+from tests.server.console.keys_page import (
+    KeysPage,
+    browse_v2,
+    enable_v2_auth,
+    enable_v3_auth,
+    put_v2,
+)
 
 if TYPE_CHECKING:
     from playwright.sync_api import Page
 
 expect = pytest.importorskip("playwright.sync_api").expect
-
-
-def enable_v3_auth(etcd: Etcd) -> None:
-    """Add root and alice, whose passwords are their names."""
-    for path, body in (
-        ("user/add", {"name": "root", "password": "root"}),
-        ("user/add", {"name": "alice", "password": "alice"}),
-        ("user/grant", {"user": "root", "role": "root"}),
-        ("enable", {}),
-    ):
-        assert send(etcd.client_url, "POST", f"/v3/auth/{path}", None, body).status == 200
 
 
 @pytest.fixture(scope="module", params=["v2", "v3"])

@@ -134,8 +134,8 @@ def test_a_restricted_user_sees_what_needs_root_and_when_the_login_expires(page:
         expect(page.get_by_text("Your session has expired")).to_be_visible()
         log_in(page, "alice", "new")
         expect(page.locator("h1")).to_have_text(HEALTHY)
-        page.get_by_role("button", name="Log out").click()
-        page.reload()
+        with page.expect_event("load"):
+            page.get_by_role("button", name="Log out").click()
         page.get_by_role("button", name="Continue without logging in").click()
         expect(page.get_by_text("Log in to see this page")).to_be_visible()
 

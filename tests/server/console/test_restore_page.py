@@ -35,6 +35,11 @@ def stored(etcd: Etcd) -> dict[bytes, tuple[bytes, int]]:
     return {pair.key: (pair.value, pair.lease) for pair in etcd.client.get_prefix("")}
 
 
+def backup_command(etcd: Etcd, word: str, flags: str) -> str:
+    etcdctl = f"ETCDCTL_API=3 etcdctl --endpoints {etcd.client_url}"
+    return f'{etcdctl} restore {word} --from "$ETCD_BACKUP_URL" {flags}'
+
+
 def open_restore(page: Page, etcd: Etcd, revision: int | str = "", **links: bytes) -> None:
     query = "".join(f"&{name}={quote(encode(data))}" for name, data in links.items())
     page.goto(f"{etcd.client_url}/ui/#/restore?rev={revision}{query}")
@@ -143,7 +148,7 @@ def test_a_run_returns_as_it_was_deleted_without_locks_or_later_deletions(
     assert stored(etcd)[b"/app/k03-lock"] == (b"x", 7)
     call(etcd, "kv/compaction", f'{{"revision": {revision_of(etcd)}}}')
     page.reload()
-    command = f'etcdctl restore /app/k --prefix --from "$ETCD_BACKUP_URL" --deleted {first}..{last}'
+    command = backup_command(etcd, "/app/k", f"--deleted {first}..{last} --prefix")
     expect(page.locator(".restore-advice pre")).to_have_text(command)
 
 
@@ -202,9 +207,10 @@ def test_a_deleted_key_returns_from_its_history_until_that_is_compacted(
     assert stored(etcd) == {b"it's": (b"first", 0)}
 
     call(etcd, "kv/compaction", f'{{"revision": {revision_of(etcd)}}}')
-    for prefix, words in ((b"it's", r"$'it\x27s' --prefix"), (b"a $b/", shlex.quote("a $b/"))):
+    cases = ((b"it's", r"$'it\x27s'", " --prefix"), (b"a $b/", shlex.quote("a $b/"), ""))
+    for prefix, word, flag in cases:
         open_restore(page, etcd, revision, prefix=prefix)
-        command = f'etcdctl restore {words} --from "$ETCD_BACKUP_URL" --rev {revision}'
+        command = backup_command(etcd, word, f"--rev {revision}{flag}")
         expect(page.locator(".restore-advice pre")).to_have_text(command)
     screenshots(page, "compacted")
 

@@ -3,6 +3,7 @@
 import pytest
 
 from etcdpy.testing import Etcd, EtcdCluster
+from tests.server.console.browser import screenshot
 from tests.server.console.keys_page import KeysPage, OtherClient, http, put_v2
 
 pytest.importorskip("playwright")
@@ -56,6 +57,45 @@ def test_a_ttl_that_is_added_removed_or_shortened_is_a_conflict(etcd: Etcd, page
         overwrite(keys, removed, added)
         ttl = ttl_of(etcd, path)
         assert (ttl is not None and ttl > 8000) if before else ttl is None
+
+
+@pytest.mark.parametrize("kind", ["key", "directory"])
+def test_a_typed_ttl_replaces_no_other_change_of_the_ttl_unasked(
+    etcd: Etcd, page: Page, kind: str
+) -> None:
+    keys = KeysPage(page, etcd, "v2")
+    field = page.get_by_label("TTL in seconds")
+
+    def put(path: str, ttl: str) -> None:
+        form = "value=v"
+        if kind == "directory":
+            exists = http(etcd, "GET", f"/v2/keys{path}")[0] == 200
+            form = f"dir=true&prevExist={str(exists).lower()}"
+        assert http(etcd, "PUT", f"/v2/keys{path}", f"{form}&ttl={ttl}".encode())[0] in (200, 201)
+
+    changes = {
+        "/raised": ("1000", "86400"),
+        "/shortened": ("9000", "1000"),
+        "/removed": ("1000", ""),
+        "/added": ("", "1000"),
+    }
+    for path, (before, meanwhile) in changes.items():
+        put(path, before)
+        link = f"k={path}" if kind == "key" else f"f={path}/"
+        page.goto(f"{etcd.client_url}/ui/#/keys?api=v2&{link}")
+        expect(page.locator("h2.keys-path")).to_contain_text(path)
+        keys.click("Edit" if kind == "key" else "Set TTL")
+        field.fill("300")
+        put(path, meanwhile)
+        keys.click("Save")
+        expect(page.get_by_role("alert")).to_contain_text("changed or renewed")
+        stored = ttl_of(etcd, path)
+        assert (stored is not None and stored > 300) if meanwhile else stored is None
+        screenshot(page, f"ttl-conflict-{kind}")
+        put(path, meanwhile)  # a client that renews all the time must not prevent the overwrite
+        keys.click("Overwrite")
+        expect(field).to_have_count(0)
+        assert 0 < (ttl_of(etcd, path) or 0) <= 300
 
 
 def test_overwrite_stores_the_lease_that_the_form_shows(etcd: Etcd, page: Page) -> None:

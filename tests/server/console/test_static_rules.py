@@ -35,6 +35,12 @@ def test_our_scripts_never_turn_text_into_markup_or_code() -> None:
     assert [path.name for path in scripts if sinks.search(path.read_text())] == []
 
 
+def test_our_scripts_never_ask_for_old_data() -> None:
+    stale = re.compile(r"serializable|quorum=false")
+    scripts = [path for path in STATIC.rglob("*.js") if VENDOR not in path.parents]
+    assert [path.name for path in scripts if stale.search(path.read_text())] == []
+
+
 def test_the_page_preloads_exactly_the_modules_that_it_starts_with() -> None:
     imported = set()
     unread = [STATIC / "main.js"]

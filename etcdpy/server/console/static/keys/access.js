@@ -2,14 +2,15 @@
 //
 // The member still checks each request. Permissions are lists of spans, as in `v3-listing.js`.
 
-import { loadIsRoot, loadOwnV2Permissions, loadOwnV3Roles } from "../lib/accounts.js";
+import {
+  PERMISSIONS_INTERVAL_MS, loadIsRoot, loadOwnV2Permissions, loadOwnV3Roles,
+} from "../lib/accounts.js";
 import { useLoad } from "../lib/polling.js";
+import { useRef } from "../lib/preact.js";
 import { loginApiOf, useSession } from "../lib/session.js";
 import { prefixEnd } from "./bytes.js";
 import { callV3 } from "./transport.js";
 
-/** How soon the page notices that a permission was granted or revoked. */
-const REFRESH_MS = 10_000;
 const ALL_KEYS = [{ low: "", high: null }];
 const EVERYTHING = { read: ALL_KEYS, write: ALL_KEYS };
 const NOTHING = { read: [], write: [] };
@@ -70,6 +71,17 @@ async function loadSpans(api, loginApi) {
   return api === "v2" ? loadV2Spans() : loadV3Spans();
 }
 
+/** Return how often the spans of an API have changed. Loading them for the first time is no change. */
+function useChangeCount(api, spans) {
+  const seen = useRef({ count: 0, v2: null, v3: null }).current;
+  if (spans) {
+    const text = JSON.stringify(spans);
+    if (seen[api] !== null && seen[api] !== text) seen.count++;
+    seen[api] = text;
+  }
+  return seen.count;
+}
+
 /**
  * Return what the user may do in the API of `source`. A folder is a span, {low, high}, or a prefix,
  * {path}. Everything is false until the permissions have loaded.
@@ -79,14 +91,17 @@ export function useAccess({ api }) {
   const loginApi = loginApiOf(info, api);
   const hasAuth = loginApi !== null;
   const load = async () => hasAuth && { [api]: await loadSpans(api, loginApi) };
-  const { data } = useLoad(load, [api, loginApi], hasAuth ? REFRESH_MS : 0);
-  const { read, write } = hasAuth ? data?.[api] ?? NOTHING : EVERYTHING;
+  const { data } = useLoad(load, [api, loginApi], hasAuth ? PERMISSIONS_INTERVAL_MS : 0);
+  const spans = hasAuth ? data?.[api] : EVERYTHING;
+  const changeCount = useChangeCount(api, spans);
+  const { read, write } = spans ?? NOTHING;
   const isReadOnly = Boolean(info.is_read_only);
   const spanOf = (folder) => (folder.high === undefined ? prefixSpan(folder.path) : folder);
   // Each write of the console compares or counts first, so it needs permission to read as well.
   const canChange = (span) => !isReadOnly && covers(write, span) && covers(read, span);
   const overlap = (a, b) => (a.high === null || b.low < a.high) && (b.high === null || a.low < b.high);
   return {
+    changeCount,
     isReadOnly,
     /** Whether the user's roles are the reason for any change that is not offered. */
     isLimitedByRoles: !isReadOnly && hasAuth && Boolean(data?.[api]),

@@ -2,7 +2,7 @@
 
 import { plural } from "../lib/format.js";
 import { html, useRef } from "../lib/preact.js";
-import { useReport } from "../lib/report.js";
+import { findReporter, useReport } from "../lib/report.js";
 import { navigate } from "../lib/router.js";
 import { useSession } from "../lib/session.js";
 import { recall, remember } from "../lib/store.js";
@@ -12,7 +12,7 @@ import { Button } from "../ui/components.js";
 function useKeyCounts() {
   const { report, error } = useReport();
   if (!report && !error) return null;
-  const member = report?.members.find(({ id }) => id === report.member_id);
+  const member = findReporter(report);
   return { v2: member?.v2_keys ?? 0, v3: member?.keys ?? 0 };
 }
 

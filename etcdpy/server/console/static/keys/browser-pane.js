@@ -12,11 +12,19 @@ import { Tree } from "./tree-view.js";
 /** How long typing must pause before a search starts. A scan is the more expensive one. */
 const TYPING_MS = { prefix: 120, contains: 450 };
 
-function emptyState({ source, prefix, deniedMs }, access, onContains) {
+function emptyState({ source, prefix, top, deniedMs }, access, onSelect, onContains) {
   if (deniedMs !== null) {
     return html`
       <${Empty} icon="lock" title="No keys that you may read">
         Log in as a user with more permissions, or search for another prefix.
+      <//>
+    `;
+  }
+  if (source.api === "v2" && top.entry.start.startsWith("_")) {
+    return html`
+      <${Empty} icon="search" title="v2 does not list hidden keys">
+        <p>A name that begins with an underscore can only be opened by its whole path.</p>
+        <${Button} onClick=${() => onSelect(top.entry.path)}>Open this path<//>
       <//>
     `;
   }
@@ -59,7 +67,7 @@ function KeyTree({ model, access, selected, onSelect, onFolder, onFolderClick, o
   };
   const retry = () => model.start();
   let placeholder = html`<${Loading} rows=${8} />`;
-  if (top.pages.length) placeholder = !rows.length && emptyState(model, access, onContains);
+  if (top.pages.length) placeholder = !rows.length && emptyState(model, access, onSelect, onContains);
   else if (top.error) placeholder = html`<${ErrorState} error=${top.error} onRetry=${retry} />`;
   return html`
     <div class="keys-scroll">
@@ -109,7 +117,7 @@ export function BrowserPane({
           options=${[["prefix", "Prefix"], ["contains", "Contains"]]} />
       </div>
       ${scan
-        ? html`<${ScanResults} scan=${scan} selected=${selected} onSelect=${onSelect} />`
+        ? html`<${ScanResults} scan=${scan} access=${access} selected=${selected} onSelect=${onSelect} />`
         : html`<${KeyTree} model=${model} access=${access} selected=${selected}
             onSelect=${onSelect} onContains=${() => type("contains", typed.text)}
             ...${folderActions} />`}

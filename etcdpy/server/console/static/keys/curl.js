@@ -1,7 +1,7 @@
 // "Copy as curl": commands for a POSIX shell that read a key, and write its exact value.
 
 import { html, useRef, useState } from "../lib/preact.js";
-import { useReport } from "../lib/report.js";
+import { findReporter, useReport } from "../lib/report.js";
 import { loginFor, useSession } from "../lib/session.js";
 import { Button, Dialog } from "../ui/components.js";
 import { percentEncode, readableText } from "./bytes.js";
@@ -50,7 +50,7 @@ function v3Commands(base, key, { value, lease }, login) {
 function useClientUrl() {
   const { info } = useSession();
   const { report } = useReport();
-  const member = info.is_play && report?.members.find(({ id }) => id === report.member_id);
+  const member = info.is_play && findReporter(report);
   return member ? `${member.client_urls[0]}/` : new URL("..", location.href).href;
 }
 

@@ -110,14 +110,12 @@ export function KeyDetail({ openKey, access, drafts, linkToFolder, onWritten, on
   const pane = useRef();
   const draft = drafts.find(key);
   const mode = `${Boolean(draft)} ${isDeleting}`;
-  const lastMode = useRef(mode);
   useLayoutEffect(() => {
-    // The focused control disappears with the editor, with the key, or on a phone with the tree.
-    const isLost = lastMode.current !== mode && document.activeElement === document.body;
+    // The focused control disappears with an editor, with the key, or on a phone with the tree.
+    const isLost = document.activeElement === document.body;
     if (isLost || !document.activeElement.checkVisibility()) {
       pane.current.querySelector("h2").focus();
     }
-    lastMode.current = mode;
   }, [mode]);
   const edit = access.canWrite(key) && (() => drafts.set(key, newDraft(key, record)));
   function written() {

@@ -6,9 +6,10 @@ import { formatClock, formatCount } from "../lib/format.js";
 import { html, useEffect, useState } from "../lib/preact.js";
 import { Button, Dialog, Name, Notice } from "../ui/components.js";
 import { nameOf, previewText } from "./bytes.js";
+import { onFirstClick } from "./editor.js";
 import { CHANGES_SHOWN_MAX } from "./open-directory.js";
 import { highlight } from "./tree-view.js";
-import { TimeLeft, TtlField, expiresWithParent, parseTtl, remainingTtl } from "./ttl.js";
+import { TimeLeft, TtlField, expiresWithParent, parseTtl, remainingTtl, ttlText } from "./ttl.js";
 
 /** A v3 watch downloads each value, so it stops after this much until the user starts it again. */
 const WATCHED_CHANGES_MAX = 1000;
@@ -73,7 +74,7 @@ function Entries({ directory: { path, data }, linkTo, linkToKey }) {
     </tr>
   `);
   const ttl = html`<${DirectoryExpiry} data=${data} />`;
-  let note = !rows.length && "This directory is empty.";
+  let note = !rows.length && "This directory is empty, or has only hidden entries.";
   if (data.hasMore) note = `These are the first ${formatCount(rows.length)}. The tree has the rest.`;
   return html`
     <${List} title="Entries" aside=${html`<span class="muted">${ttl}</span>`} head=${head}
@@ -156,23 +157,37 @@ export function WatchedChanges({ source, path, ...links }) {
 }
 
 export function TtlDialog({ directory: { source, path, data }, onSaved, onClose }) {
-  const [text, setText] = useState(remainingTtl(data));
-  const [problem, setProblem] = useState("");
-  async function save(event) {
-    event.preventDefault();
+  // The condition is the TTL that was in view when the dialog opened, not a later one.
+  const [base] = useState(data);
+  const [text, setText] = useState(remainingTtl(base));
+  const [{ theirs, problem }, setStatus] = useState({});
+  async function save(seen) {
     try {
-      await source.saveDirectory(path, parseTtl(text), true);
+      const stored = await source.setDirectoryTtl(path, parseTtl(text), seen, seen !== base);
+      if (stored) return setStatus({ theirs: stored });
       onSaved();
       onClose();
     } catch (error) {
-      setProblem(displayText(describeFailedWrite(error)));
+      setStatus({ problem: displayText(describeFailedWrite(error)) });
     }
+  }
+  function submit(event) {
+    event.preventDefault();
+    save(base);
   }
   return html`
     <${Dialog} title="Set this directory's TTL" onClose=${onClose}>
-      <form class="stack" onSubmit=${save}>
+      <form class="stack" onSubmit=${submit}>
         <p>When it ends, the directory is deleted with all that it holds.</p>
         <${TtlField} text=${text} onInput=${(event) => setText(event.target.value)} />
+        ${theirs && html`
+          <${Notice} tone="bad" actions=${html`
+            <${Button} kind="danger" onClick=${onFirstClick(() => save(theirs))}>Overwrite<//>
+          `}>
+            <strong>Not saved.</strong> The TTL was changed or renewed meanwhile. Overwriting
+            replaces “${ttlText(remainingTtl(theirs))}” with “${ttlText(text)}”.
+          <//>
+        `}
         ${problem && html`<${Notice} tone="bad">${problem}<//>`}
         <div class="row keys-actions">
           <${Button} onClick=${onClose}>Cancel<//>

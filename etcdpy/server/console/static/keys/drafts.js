@@ -1,12 +1,12 @@
 // Unsaved edits. They live outside the components, so that they survive navigation, a change of
-// member and a new login. They can hold secrets, so the browser never stores them.
+// member and an expired login. They can hold secrets, so the browser never stores them.
 //
 // A draft is {key, name, base, encoding, text, original, isMasked, ttl, originalTtl, lease,
 // unconfirmed}. `base` is the record that the edit started from, or null. A new key has a `key` of
 // null and its escaped name in `name`. `ttl` is the text of a v2 key's TTL, or null until the user
 // changes it. `unconfirmed` is the value of the last save whose result is unknown, or null.
 
-import { session } from "../lib/session.js";
+import { loginFor, session } from "../lib/session.js";
 import { Store, useStore } from "../lib/store.js";
 
 const store = new Store({ drafts: new Map() });
@@ -16,6 +16,7 @@ export function isChanged(draft) {
 }
 
 window.addEventListener("beforeunload", (event) => {
+  if (session.state.isClosing) return; // staying would keep what the login has loaded
   if ([...store.state.drafts.values()].some(isChanged)) event.preventDefault();
 });
 
@@ -26,9 +27,9 @@ function ownerOf(api, user = null) {
 // A guest often logs in because saving was denied, so the guest's drafts pass to that user.
 session.subscribe((state) => {
   const drafts = new Map(store.state.drafts);
-  for (const api of ["v2", "v3"].filter((name) => state[name])) {
+  for (const api of ["v2", "v3"].filter((name) => loginFor(state, name))) {
     for (const [id, draft] of store.state.drafts) {
-      const adopted = ownerOf(api, state[api].user) + JSON.stringify(draft.key);
+      const adopted = ownerOf(api, loginFor(state, api).user) + JSON.stringify(draft.key);
       if (!id.startsWith(ownerOf(api)) || drafts.has(adopted)) continue;
       drafts.delete(id);
       drafts.set(adopted, draft);
@@ -40,7 +41,7 @@ session.subscribe((state) => {
 /** Return the current user's drafts for one API, as {all, find, set}. Setting null discards one. */
 export function useDrafts(api) {
   const { drafts } = useStore(store);
-  const owner = ownerOf(api, session.state[api]?.user);
+  const owner = ownerOf(api, loginFor(session.state, api)?.user);
   const idOf = (key) => owner + JSON.stringify(key);
   return {
     all: [...drafts].filter(([id]) => id.startsWith(owner)).map(([, draft]) => draft),

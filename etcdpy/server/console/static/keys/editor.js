@@ -2,7 +2,7 @@
 
 import { describeFailedWrite } from "../lib/api.js";
 import { displayText } from "../lib/bytes.js";
-import { formatDuration, formatId } from "../lib/format.js";
+import { formatId } from "../lib/format.js";
 import { html, useLayoutEffect, useMemo, useRef, useState } from "../lib/preact.js";
 import { Button, Dialog, Notice } from "../ui/components.js";
 import { unescapeBytes } from "./bytes.js";
@@ -10,7 +10,7 @@ import { DiffView, renderLine } from "./diff-view.js";
 import { isChanged } from "./drafts.js";
 import { ENCODINGS, editable, findSyntaxProblem, formatJson } from "./formats.js";
 import { decodeObject } from "./kubernetes.js";
-import { TtlField, parseTtl, remainingTtl } from "./ttl.js";
+import { TtlField, parseTtl, remainingTtl, ttlText } from "./ttl.js";
 
 const LEASE_NOT_FOUND = /requested lease not found/;
 const LEASE_ENDED =
@@ -58,7 +58,7 @@ function isDirectory(source, draft) {
 /** Return whether saving over `record` continues the countdown that the edit began with. */
 function keepsCountdown(source, draft, record) {
   const hasUntouchedTtl = draft.ttl === null && draft.originalTtl !== "";
-  return hasUntouchedTtl && source.isUnchanged(draft.base, record);
+  return hasUntouchedTtl && source.isUnchanged(draft.base, record, true);
 }
 
 /** Return the {ttl, lease} that the form shows. A `ttl` of null continues the countdown. */
@@ -103,16 +103,15 @@ function conflictText({ theirs }, draft, mine, { api, revisionName }) {
   if (theirs.value === mine && mine !== draft.base.value) {
     return `This key already has your value at ${where}, perhaps from a save that was sent twice.`;
   }
+  if (api === "v2" && theirs.value === draft.base.value) {
+    return `Another client changed or renewed this key's TTL at ${where}.`;
+  }
   return `Another client changed this key at ${where}.`;
 }
 
 /** The second click of a double click must not confirm what the first one has just revealed. */
-function onFirstClick(action) {
+export function onFirstClick(action) {
   return (event) => event.detail <= 1 && action();
-}
-
-function ttlText(seconds) {
-  return seconds > 0 ? `TTL ${formatDuration(seconds)}` : "No TTL";
 }
 
 function leaseText(lease) {
@@ -212,7 +211,8 @@ function useSaving(source, draft, drafts, onSaved) {
         accepted.current !== value && findSyntaxProblem(key, sent.base?.value ?? "", value);
       if (warning) return setStatus({ conflict: status.conflict, warning: { ...warning, base } });
       setStatus({ ...status, isBusy: true });
-      const { isDone: isWritten, record } = await source.save(key, value, base, expiry);
+      const isOverwrite = base !== sent.base;
+      const { isDone: isWritten, record } = await source.save(key, value, base, expiry, isOverwrite);
       const isDone = isWritten || isAlreadyStored(record, value, expiry);
       setStatus(isDone ? {} : { conflict: { key, theirs: record } });
       if (isDone && drafts.find(sent.key) === sent) drafts.set(sent.key, null);
@@ -238,7 +238,7 @@ function useSaving(source, draft, drafts, onSaved) {
       : source.checkKey(path.slice(0, -1));
     if (problem) throw new Error(problem);
     setStatus({ isBusy: true });
-    await source.saveDirectory(path, expiryOf(source, sent, null).ttl, false);
+    await source.createDirectory(path, expiryOf(source, sent, null).ttl);
     setStatus({});
     if (drafts.find(null) === sent) drafts.set(null, null);
     onSaved(path, null, true);
@@ -312,7 +312,8 @@ export function Editor({ source, draft, drafts, current, onSaved, onClose }) {
   const { isBusy, conflict, warning, error, save, change } =
     useSaving(source, draft, drafts, onSaved);
   useLayoutEffect(() => form.current.elements[0].focus(), [draft.isMasked]);
-  const isStale = current !== undefined && !source.isUnchanged(draft.base, current);
+  const keepsTtl = draft.ttl === null;
+  const isStale = current !== undefined && !source.isUnchanged(draft.base, current, keepsTtl);
   const stored = current === undefined ? draft.base : current;
   const latest = conflict ? conflict.theirs : stored;
   const isGone = Boolean(conflict) && !conflict.theirs;

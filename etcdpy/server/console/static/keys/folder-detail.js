@@ -1,6 +1,5 @@
 // The detail pane of a folder: what it holds, its changes, and the actions on all of its keys.
 
-import { describeFailedWrite } from "../lib/api.js";
 import { displayText } from "../lib/bytes.js";
 import { formatBytes, formatCount, plural } from "../lib/format.js";
 import { useLoad } from "../lib/polling.js";
@@ -12,7 +11,7 @@ import { nameOf } from "./bytes.js";
 import { Heading } from "./detail.js";
 import { DirectoryView, TtlDialog, WatchedChanges } from "./directory-view.js";
 import { Confirm } from "./editor.js";
-import { V2RestoreHelp } from "./v2-restore.js";
+import { V2RestoreHelp } from "./restore-command.js";
 
 /** Measuring pauses after downloading this much, and the user can continue it. */
 const RUN_BYTES_MAX = 16 << 20;
@@ -117,12 +116,12 @@ function DeleteDialog({ source, path, onDeleted, onClose }) {
     setState({ isBusy: true, hasGrown });
     try {
       // Without the second, unconditional attempt, a busy folder could never be deleted.
-      const deletion = await source.removeFolder(path, hasGrown ? null : counted);
+      const deletion = await source.removeFolder(path, counted, hasGrown);
       if (deletion) return onDeleted(deletion);
       reload();
       setState({ hasGrown: true });
     } catch (thrown) {
-      setState({ hasGrown, problem: displayText(describeFailedWrite(thrown)) });
+      setState({ hasGrown, problem: `Not deleted: ${displayText(thrown.message)}` });
     }
   }
   const title = "Delete this folder?";
@@ -155,6 +154,26 @@ function DeleteDialog({ source, path, onDeleted, onClose }) {
   `;
 }
 
+/** The result of `removeFolder`, and the way back. */
+function Deletion({ source, path, deletion: { count, deleted, error, before } }) {
+  if (!error) {
+    return html`
+      <${Notice} tone="ok">Deleted ${plural(count, "key")}.<//>
+      ${deleted && html`<${V2RestoreHelp} path=${path} moment=${`--deleted ${deleted}`} />`}
+    `;
+  }
+  const link = source.api === "v3" && html`
+    <a class="button" href=${href("/restore", { prefix: btoa(path), rev: before })}>Undo…</a>
+  `;
+  return html`
+    <${Notice} tone="bad" actions=${link}>
+      <strong>This folder may have been deleted.</strong> The deletion was sent, but not
+      confirmed: ${displayText(error.message)}.
+    <//>
+    ${!link && html`<${V2RestoreHelp} path=${path} moment=${`--log-index ${before}`} />`}
+  `;
+}
+
 /**
  * `directory` is an `OpenDirectory` in v2, and null in v3. `linkTo(path)` returns the link to a
  * subfolder, and `onWritten` follows a change.
@@ -165,7 +184,8 @@ export function FolderDetail({ source, access, path, directory, onWritten, onBac
   const [isDeleting, setIsDeleting] = useState(false);
   const [deletion, setDeletion] = useState(null);
   // Counting a v2 directory walks all that is below it, which is too much for each click on one.
-  const counting = useLoad(async () => (directory ? null : source.countFolder(path)), [deletion]);
+  const count = async () => (directory ? null : source.countFolder(path));
+  const counting = useLoad(count, [source, deletion]);
   const { data, error } = directory ?? counting;
   const reload = directory ? () => directory.refresh() : counting.reload;
   const pane = useRef();
@@ -208,18 +228,17 @@ export function FolderDetail({ source, access, path, directory, onWritten, onBac
           <${Button} kind="danger" onClick=${() => setIsDeleting(true)}>Delete folder<//>
         `}
       <//>
-      ${deletion && html`<${Notice} tone="ok">Deleted ${plural(deletion.count, "key")}.<//>`}
-      ${deletion?.deleted && html`<${V2RestoreHelp} path=${path} deleted=${deletion.deleted} />`}
+      ${deletion && html`<${Deletion} source=${source} path=${path} deletion=${deletion} />`}
       ${body}
       ${isDeletable && !canDelete && access.isLimitedByRoles && html`
         <p class="muted">Your roles do not allow you to change this whole folder.</p>
       `}
     </div>
-    ${isSettingTtl && canDelete && html`
+    ${isSettingTtl && html`
       <${TtlDialog} directory=${directory} onSaved=${written}
         onClose=${() => setIsSettingTtl(false)} />
     `}
-    ${isDeleting && canDelete && html`
+    ${isDeleting && html`
       <${DeleteDialog} source=${source} path=${path} onDeleted=${onDeleted}
         onClose=${() => setIsDeleting(false)} />
     `}

@@ -50,7 +50,7 @@ export class LiveUpdates {
    * `refreshers` are {run, needsRetry}: the async function `run(signal, revision)`, and optionally
    * whether to call it although the revision is unchanged. `targets` returns what to watch as
    * {key, spans}.
-   * `onMode` receives "live", "slow" or "offline" after each round.
+   * `onMode` receives "live", "slow" or "offline" after each round, and with "offline" the error.
    */
   constructor(source, refreshers, targets, onMode) {
     Object.assign(this, { source, targets, onMode });
@@ -124,7 +124,7 @@ export class LiveUpdates {
         if (!signal.aborted) this.onMode(this.isBusy || isBehind ? "slow" : "live");
       } catch (error) {
         if (error.isDenied) pauseMs = DENIED_RETRY_MS;
-        if (!signal.aborted) this.onMode("offline");
+        if (!signal.aborted) this.onMode("offline", error);
         for (const job of this.jobs) job.revision = null;
       }
       if (!signal.aborted) await this.sleep(pauseMs ?? (this.isBusy ? BUSY_POLL_MS : POLL_MS));

@@ -2,8 +2,9 @@
 // text `k` (key), `f` (folder), `p` (prefix), `c` (contains) and `sep` (separator). `key`, `prefix`
 // and `contains` are accepted in base64.
 
+import { displayText } from "../lib/bytes.js";
 import { html, useEffect, useMemo, useReducer, useRef, useState } from "../lib/preact.js";
-import { useReport } from "../lib/report.js";
+import { isLeaderless, useReport } from "../lib/report.js";
 import { href, navigate } from "../lib/router.js";
 import { apisWithoutLogin, useSession } from "../lib/session.js";
 import { recall, remember } from "../lib/store.js";
@@ -35,10 +36,14 @@ const MODES = {
   leaderless: { tone: "bad", icon: "bad", text: "No leader: this may be out of date" },
 };
 
-/** Return the tree, scan, and open key or v2 directory, kept up to date. `mode` is in `MODES`. */
+/**
+ * Return the tree, scan, and open key or v2 directory, kept up to date. `mode` is in `MODES`, and
+ * `failure` is the reason why updates have stopped, or "".
+ */
 function useKeys(source, { prefix, contains }, key, folder) {
   const [, redraw] = useReducer((count) => count + 1, 0);
   const [mode, setMode] = useState("live");
+  const [failure, setFailure] = useState("");
   const model = useMemo(() => new TreeModel(source, prefix, redraw), [source, prefix]);
   const scan = useMemo(() => contains && new Scan(source, contains, redraw), [source, contains]);
   const openKey = useMemo(() => key && new OpenKey(source, key, redraw), [source, key]);
@@ -77,26 +82,35 @@ function useKeys(source, { prefix, contains }, key, folder) {
       key: latest.current.openKey?.error ? null : latest.current.openKey?.key,
       spans: latest.current.model.watchedSpans(),
     });
-    return new LiveUpdates(source, refreshers, targets, (next) => {
+    return new LiveUpdates(source, refreshers, targets, (next, error) => {
       const { openKey: current } = latest.current;
       setMode(next);
+      // The panes say what is denied.
+      setFailure(error && !error.isDenied ? error.message : "");
       current?.refreshExpiry();
       if (current?.expiresMs) redraw();
     }).start();
   }, [source]);
-  return { model, scan, openKey, directory, mode };
+  return { model, scan, openKey, directory, mode, failure };
 }
 
-/** Reads come from one member's own copy, which stops changing if the member is cut off. */
+/** The polled revision is one member's own, which stops changing if the member is cut off. */
 function LiveStatus({ mode: polled }) {
-  const { report } = useReport();
-  const member = report?.members.find(({ id }) => id === report.member_id);
-  const mode = polled !== "offline" && member && !member.leader ? "leaderless" : polled;
+  const { report, error } = useReport();
+  const mode = !error && isLeaderless(report) ? "leaderless" : polled;
   const status = MODES[mode];
   return html`
     <span class="keys-live" data-mode=${mode} role="status">
       ${status && html`<${Badge} tone=${status.tone} icon=${status.icon}>${status.text}<//>`}
     </span>
+  `;
+}
+
+/** If the report fails too, the masthead already gives the reason. */
+function FailureNotice({ failure }) {
+  const { error } = useReport();
+  return failure && (!error || error.isDenied) && html`
+    <${Notice} tone="bad"><strong>These keys are not being updated.</strong> ${displayText(failure)}.<//>
   `;
 }
 
@@ -148,11 +162,15 @@ function searchParams({ mode, bytes }) {
   return { [mode === "prefix" ? "p" : "c"]: escapeBytes(bytes) };
 }
 
-/** Return the API's source. The separator of v3 is the link's, or else the last one chosen. */
-function useSource(api, params) {
+/**
+ * Return the API's source. The separator of v3 is the link's, or else the last one chosen.
+ * A change of permissions gives a new source, so that all that was read or denied is read again.
+ */
+function useSource(api, params, { changeCount }) {
   const isV2 = api === "v2";
   const separator = bytesOf(params.sep || recall("localStorage", "separator")) ?? "/";
-  return useMemo(() => (isV2 ? v2Source : { ...v3Source, separator }), [isV2, separator]);
+  const create = () => (isV2 ? { ...v2Source } : { ...v3Source, separator });
+  return useMemo(create, [isV2, separator, changeCount]);
 }
 
 function SeparatorField({ separator, onChange }) {
@@ -183,15 +201,15 @@ export default function KeysPage({ params }) {
 
 function KeyBrowser({ api, params }) {
   const { info } = useSession();
-  const source = useSource(api, params);
-  const access = useAccess(source);
+  const access = useAccess({ api });
+  const source = useSource(api, params, access);
   const { separator } = source;
   const search = searchOf(params);
   const prefix = search.mode === "prefix" ? search.bytes : "";
   const key = bytesOf(params.k, params.key);
   const folder = params.f || params.all ? source.folderAt(bytesOf(params.f) ?? "") : null;
   const contains = search.mode === "contains" ? search.bytes : null;
-  const { model, scan, openKey, directory, mode } =
+  const { model, scan, openKey, directory, mode, failure } =
     useKeys(source, { prefix, contains }, key, folder);
   const drafts = useDrafts(api);
   const isNew = Boolean(params.new && drafts.find(null));
@@ -272,6 +290,7 @@ function KeyBrowser({ api, params }) {
       `}
     <//>
     <${LoginNotice} api=${api} />
+    <${FailureNotice} failure=${failure} />
     <div class="keys-layout ${isNew || openKey || folder !== null ? "has-detail" : ""}">
       <${UnsavedNotice} drafts=${unsaved} linkTo=${(opened) => href("/keys", paramsFor(opened))} />
       <${BrowserPane} key=${api} model=${model} scan=${scan} access=${access} search=${search}

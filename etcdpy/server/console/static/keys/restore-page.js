@@ -15,10 +15,8 @@ import { usePager } from "../ui/pager.js";
 import { useAccess } from "./access.js";
 import { escapeBytes, fromLink, nameOf, prefixEnd } from "./bytes.js";
 import { DiffView } from "./diff-view.js";
-import {
-  backupCommand, findDeletions, isCompacted, preview, readValues, restore,
-} from "./restore.js";
-import { V2RestoreHelp } from "./v2-restore.js";
+import { V2RestoreHelp, V3RestoreHelp } from "./restore-command.js";
+import { findDeletions, isCompacted, preview, readValues, restore } from "./restore.js";
 import { spanOf } from "./v3-listing.js";
 import { v3Source } from "./v3-source.js";
 
@@ -72,12 +70,7 @@ function BackupAdvice({ selection, moment }) {
   return html`
     <div class="restore-advice">
       <p>A continuous backup or a snapshot file may still have these keys:</p>
-      <pre tabindex="0">${backupCommand(selection, moment)}</pre>
-      <p class="muted">
-        It shows the differences first. For a snapshot file, give its path and no revision.
-        ${selection.key && " The command also covers the keys below this one."}
-        ${!selection.key && !selection.isPrefix && " The command covers all keys with this prefix."}
-      </p>
+      <${V3RestoreHelp} selection=${selection} moment=${moment} />
     </div>
   `;
 }
@@ -288,7 +281,9 @@ function V2Restore({ params }) {
   if (!path?.startsWith("/") || !deleted) return html`<${InvalidLink} />`;
   return html`
     <${PageHeader} title="Restore v2 keys" subtitle=${html`<${Name} text=${nameOf(path)} mono />`} />
-    <${Card}><div class="stack"><${V2RestoreHelp} path=${path} deleted=${deleted} /></div><//>
+    <${Card}>
+      <div class="stack"><${V2RestoreHelp} path=${path} moment=${`--deleted ${deleted}`} /></div>
+    <//>
   `;
 }
 

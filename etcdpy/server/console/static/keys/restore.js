@@ -6,7 +6,6 @@
 // conditional on it, so no write that the user has not seen is overwritten. Nothing is deleted.
 // Values are not kept, but read again page by page.
 
-import { quoteForShell } from "./bytes.js";
 import { decodeObject } from "./kubernetes.js";
 import { INVALID_ARGUMENT, OUT_OF_RANGE, callV3 } from "./transport.js";
 import { rangeOf } from "./v3-listing.js";
@@ -254,17 +253,4 @@ export async function findDeletions(span) {
     if (key > run.high) run.high = key;
   });
   return { deletions: found.reverse(), compacted };
-}
-
-/** The variable is the members' own setting, so a command runs as it is on their machines. */
-export const FROM_BACKUP = '--from "$ETCD_BACKUP_URL"';
-
-/** Return the command that restores a `key`, or else the keys with a `prefix`, from a backup. */
-export function backupCommand({ key, prefix }, { revision, deleted } = {}) {
-  const moment = deleted ? `--deleted ${deleted}` : `--rev ${revision ?? "REVISION"}`;
-  // Without --prefix, a name means that key and what is below it.
-  const endsInsideName = !key && prefix !== "" && !prefix.endsWith("/");
-  const flags = `${endsInsideName ? "--prefix " : ""}${FROM_BACKUP} ${moment}`;
-  const name = quoteForShell(prefix);
-  return `etcdctl restore ${prefix.startsWith("-") ? `${flags} -- ${name}` : `${name} ${flags}`}`;
 }

@@ -123,30 +123,44 @@ export class Scan {
   }
 }
 
-function progressOf({ matches, scanned, total, isDone }) {
+/** Return which keys a scan covers, or "" if it covers all. */
+function scopeOf(source, access) {
+  const limits = [];
+  if (!access.canReadFolder({ path: source.folderAt("") })) limits.push(" that you may read");
+  if (source.api === "v2") limits.push(", without hidden keys");
+  return limits.join("");
+}
+
+function progressOf({ matches, scanned, total, isDone }, scope) {
   const found = `${formatCount(matches.length)} found in`;
-  if (isDone) return `${found} all ${plural(scanned, "key")}`;
+  if (isDone) return `${found} all ${plural(scanned, "key")}${scope}`;
   if (!total) return `${found} the first ${plural(scanned, "key")}`;
   return `${found} the first ${formatCount(scanned)} of ${plural(total, "key")}`;
 }
 
-export function ScanResults({ scan, selected, onSelect }) {
+export function ScanResults({ scan, access, selected, onSelect }) {
   useEffect(() => {
     scan.run();
     return () => scan.stop();
   }, [scan]);
   const rows = scan.matches.map((entry) => ({ id: idOf(entry), kind: "key", level: 1, entry }));
+  const scope = scopeOf(scan.source, access);
   const canContinue = !scan.isRunning && !scan.isDone && rows.length < MATCHES_MAX;
   return html`
     <div class="keys-scroll">
       <${Tree} label="Matching keys" rows=${rows} selected=${selected} isBusy=${scan.isRunning}
         onActivate=${(row) => onSelect(row.entry.path)} />
       ${scan.isDone && !rows.length && html`
-        <${Empty} icon="search" title="No key contains this text" />
+        <${Empty} icon="search" title="No ${scope && "listed "}key contains this text">
+          ${scan.source.api === "v2" &&
+            "v2 hides names that begin with an underscore. To open one, enter its whole path as a prefix."}
+        <//>
       `}
     </div>
     <footer class="keys-footer">
-      <span role="status">${scan.error ? displayText(scan.error.message) : progressOf(scan)}</span>
+      <span role="status">
+        ${scan.error ? displayText(scan.error.message) : progressOf(scan, scope)}
+      </span>
       ${(scan.isRunning || canContinue) && html`
         <${Button} onClick=${() => (scan.isRunning ? scan.stop() : scan.run())}>
           ${scan.isRunning ? "Stop" : "Continue"}

@@ -15,6 +15,22 @@ export function parseTtl(text) {
   throw new Error("Enter the TTL as whole seconds from 1 to 999999999, or leave it empty.");
 }
 
+export function ttlText(seconds) {
+  return seconds > 0 ? `TTL ${formatDuration(seconds)}` : "No TTL";
+}
+
+/**
+ * Return whether the TTL of a key or directory has changed between the states `seen` and `stored`.
+ *
+ * A renewal looks like any other extension. A write may ignore it if it keeps the countdown, or if
+ * the user has chosen to overwrite, who could otherwise never get ahead of a frequent renewal.
+ */
+export function hasTtlChanged(seen, stored, ignoresRenewal) {
+  if (!seen.expiresMs || !stored.expiresMs) return Boolean(seen.expiresMs || stored.expiresMs);
+  if (ignoresRenewal) return stored.storedExpirationMs < seen.storedExpirationMs;
+  return stored.storedExpirationMs !== seen.storedExpirationMs;
+}
+
 /** Return whether a directory above a node expires before the node's own TTL ends. */
 export function expiresWithParent({ expiresMs, parentExpiresMs }) {
   return Boolean(parentExpiresMs) && (!expiresMs || parentExpiresMs < expiresMs);

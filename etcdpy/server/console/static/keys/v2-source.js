@@ -5,7 +5,7 @@
 
 import { folderOf, percentEncode } from "./bytes.js";
 import { callV2, readV2, streamV2 } from "./transport.js";
-import { remainingTtl } from "./ttl.js";
+import { hasTtlChanged, remainingTtl } from "./ttl.js";
 import { PAGE_ROWS } from "./v3-listing.js";
 
 const KEY_NOT_FOUND = 100;
@@ -88,13 +88,13 @@ async function compareAnd(method, key, condition, form) {
 }
 
 /**
- * Call `write(record)` for `base`, and again for a later record that only renews it.
- * A refresh of the TTL changes a key's index, but is no conflict.
+ * Call `write(record)` for `base`, and again for a later record that is no conflict.
+ * A key's index also changes with a refresh of its TTL, or a write of the same value.
  */
-async function despiteRefreshes(base, write) {
+async function despiteRefreshes(base, ignoresRenewal, write) {
   let result = await write(base);
   for (let attempt = 1; attempt < WRITE_ATTEMPTS_MAX; attempt++) {
-    if (result.isDone || !base || !v2Source.isUnchanged(base, result.record)) break;
+    if (result.isDone || !base || !v2Source.isUnchanged(base, result.record, ignoresRenewal)) break;
     result = await write(result.record);
   }
   return result;
@@ -120,17 +120,30 @@ async function countFolder(path) {
 
 /**
  * The API cannot delete a directory conditionally, so it is counted again just before.
- * The result's `deleted` is the argument of `etcdctl restore --deleted`.
+ * The result's `deleted` is the argument of `etcdctl restore --deleted`, and `before` a log index.
  */
-async function removeFolder(path, counted) {
+async function removeFolder(path, counted, isForced) {
   const { count, exists, lastCreated, logIndex } = await countFolder(path);
-  if (counted && lastCreated > counted.revision) return null;
+  if (!isForced && lastCreated > counted.revision) return null;
   if (!exists) return { count };
-  const response = await callV2("DELETE", `keys${percentEncode(path)}?dir=true&recursive=true`);
+  let response;
+  try {
+    response = await callV2("DELETE", `keys${percentEncode(path)}?dir=true&recursive=true`);
+  } catch (error) {
+    // If the connection breaks, a browser may repeat the request, which then finds nothing.
+    if (!error.isResultUnknown && error.code !== KEY_NOT_FOUND) throw error;
+    return { error, before: logIndex };
+  }
   // No response names the deletion's own log entry, but it is one of these.
   const first = logIndex + 1n;
   const last = BigInt(response.logIndex);
   return { count, deleted: last > first ? `${first}..${last}` : String(first) };
+}
+
+/** `path` ends with a slash, and `ttl` is seconds as text, or empty for none. */
+function putDirectory(path, ttl, exists) {
+  const target = `keys${percentEncode(path.slice(0, -1))}?dir=true&prevExist=${exists}`;
+  return callV2("PUT", target, `ttl=${ttl}`);
 }
 
 export const v2Source = {
@@ -199,12 +212,10 @@ export const v2Source = {
 
   isSame: (a, b) => a?.value === b?.value,
 
-  /** Return whether `later` is `base` or a renewal of it, which never shortens the key's life. */
-  isUnchanged(base, later) {
+  /** Return whether `later` has the value and the TTL of `base`. */
+  isUnchanged(base, later, ignoresRenewal) {
     if (!base || !later) return !base && !later;
-    if (base.value !== later.value) return false;
-    if (!base.expiresMs || !later.expiresMs) return !base.expiresMs && !later.expiresMs;
-    return later.storedExpirationMs >= base.storedExpirationMs;
+    return base.value === later.value && !hasTtlChanged(base, later, ignoresRenewal);
   },
 
   async hasExpired(key, last) {
@@ -213,8 +224,8 @@ export const v2Source = {
   },
 
   /** `ttl` is seconds as text, or empty for none. If it is null, the remaining TTL is sent again. */
-  save(key, value, base, { ttl }) {
-    return despiteRefreshes(base, (record) => {
+  save(key, value, base, { ttl }, isOverwrite) {
+    return despiteRefreshes(base, ttl === null || isOverwrite, (record) => {
       const form = `value=${percentEncode(value)}&ttl=${ttl ?? remainingTtl(record)}`;
       const condition = record ? `prevIndex=${record.revision}` : "prevExist=false";
       return compareAnd("PUT", key, condition, form);
@@ -222,30 +233,38 @@ export const v2Source = {
   },
 
   remove(key, base) {
-    return despiteRefreshes(base, (record) =>
+    return despiteRefreshes(base, true, (record) =>
       compareAnd("DELETE", key, `prevIndex=${record.revision}`),
     );
   },
 
-  /** Create a directory, or with `exists` change its TTL. `path` ends with a slash. */
-  async saveDirectory(path, ttl, exists) {
+  /**
+   * Set a directory's TTL and return null, or return its state if the TTL has changed since `seen`.
+   * The API cannot update a directory conditionally, so it is read again just before.
+   */
+  async setDirectoryTtl(path, ttl, seen, isOverwrite) {
+    const stored = await this.readDirectory(path);
     // If a key has taken the name, the update must not set its TTL instead.
-    if (exists && !(await this.readDirectory(path)).exists) {
-      throw new Error("This directory no longer exists.");
-    }
-    const target = `keys${percentEncode(path.slice(0, -1))}?dir=true&prevExist=${exists}`;
-    await callV2("PUT", target, `ttl=${ttl}`).catch((error) => {
+    if (!stored.exists) throw new Error("This directory no longer exists.");
+    if (hasTtlChanged(seen, stored, isOverwrite)) return stored;
+    await putDirectory(path, ttl, true);
+    return null;
+  },
+
+  async createDirectory(path, ttl) {
+    await putDirectory(path, ttl, false).catch((error) => {
       if (error.code !== NODE_EXISTS) throw error;
       throw new Error("This name is taken. For a new key, add its name after the final slash.");
     });
   },
 
-  /** Return a directory's first entries as {exists, expiresMs, parentExpiresMs, entries, hasMore}. */
+  /** Return whether a directory exists, when it expires, and its first entries. */
   async readDirectory(path) {
     const { directory, entries, next } = await list("entries", path, "", 0, PAGE_ROWS);
     return {
       exists: Boolean(directory),
       expiresMs: expiryOf(directory?.ttl_ms),
+      storedExpirationMs: directory?.expiration_ms,
       parentExpiresMs: expiryOf(directory?.parent_ttl_ms),
       entries,
       hasMore: next !== null,

@@ -7,6 +7,8 @@ import { v2, v3 } from "./api.js";
 import { displayText, fromBase64, prefixEnd, toBase64 } from "./bytes.js";
 import { loginApiOf, session } from "./session.js";
 
+/** How soon the page notices that a permission was granted or revoked. */
+export const PERMISSIONS_INTERVAL_MS = 10_000;
 const ZERO_BYTE = "AA==";
 const V3_ACCESS = { READ: "Read", WRITE: "Write", READWRITE: "Read, write" };
 

@@ -6,7 +6,7 @@ import { loginFor, session, setCredentials } from "./session.js";
 // Longer than the member's own request timeout, so that its more specific error arrives first.
 const TIMEOUT_MS = 15000;
 const GRPC_PERMISSION_DENIED = 7;
-const GRPC_UNAUTHENTICATED = 16;
+export const GRPC_UNAUTHENTICATED = 16;
 const STALE_TOKEN = /invalid auth token|revision of auth store is old/;
 const V2_RAFT_INTERNAL = 300;
 const NO_QUORUM = /^etcdserver: (request timed out|no leader)/;
@@ -173,7 +173,7 @@ export async function send(path, options = {}) {
 }
 
 async function sendOnce(path, options) {
-  const { method, json, form, headers, signal, timeoutMs = TIMEOUT_MS } = options;
+  const { method, json, form, headers, keepalive, signal, timeoutMs = TIMEOUT_MS } = options;
   const login = session.state.v3;
   const body = options.body ?? (form ? parameters(form) : JSON.stringify(json));
   const response = await overNetwork(
@@ -181,6 +181,7 @@ async function sendOnce(path, options) {
       method: method ?? (body === undefined ? "GET" : "POST"),
       body,
       cache: "no-store",
+      keepalive,
       signal: AbortSignal.any([signal, timeoutMs && AbortSignal.timeout(timeoutMs)].filter(Boolean)),
       headers: {
         "X-Etcdpy-Console": "1",

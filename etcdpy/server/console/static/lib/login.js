@@ -1,8 +1,12 @@
-// Checks a name and password with the v2 and v3 APIs, and keeps the resulting credentials.
+// Logs in to the v2 and v3 APIs with a name and password, and logs out.
 
-import { ApiError, request, v3 } from "./api.js";
+import { ApiError, GRPC_UNAUTHENTICATED, request, v3 } from "./api.js";
 import { toBase64 } from "./bytes.js";
 import { apisWithoutLogin, session, setCredentials } from "./session.js";
+import { remember } from "./store.js";
+
+/** Logging out waits this long for the cluster to end the v3 token. */
+const LOGOUT_TIMEOUT_MS = 5000;
 
 async function logInToV3(user, password) {
   const { token } = await v3("auth/authenticate", { name: user, password });
@@ -38,3 +42,34 @@ export async function logIn(user, password) {
   if (Object.keys(accepted).length === 0) throw failure;
   setCredentials(accepted);
 }
+
+/** Ends a v3 token at every member. Returns false if it may still work. */
+async function endToken(token) {
+  const headers = { Authorization: token };
+  try {
+    // With `keepalive`, the request is completed even if the user closes the tab.
+    await request("logout", { method: "POST", headers, keepalive: true, timeoutMs: LOGOUT_TIMEOUT_MS });
+    return true;
+  } catch (error) {
+    return error.code === GRPC_UNAUTHENTICATED; // It had already expired.
+  }
+}
+
+/**
+ * Logs out and loads the console again. That drops all that the login has loaded or typed, whichever
+ * module holds it. So only the user's preferences may go into the browser's storage.
+ */
+export async function logOut() {
+  const login = session.state.v3;
+  setCredentials({ v3: null, v2: null, isClosing: true });
+  history.replaceState(null, "", location.pathname); // The fragment can name a key.
+  if (login && !(await endToken(login.token))) remember("sessionStorage", "hasFailedLogout", true);
+  location.reload();
+}
+
+// The Back button can revive a whole page of this tab with its login, even after a later logout.
+window.addEventListener("pageshow", (event) => {
+  if (!event.persisted || !(session.state.v2 || session.state.v3)) return;
+  session.update({ isClosing: true });
+  location.reload();
+});

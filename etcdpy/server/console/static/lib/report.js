@@ -29,6 +29,16 @@ export function useReport() {
   return useStore(reports);
 }
 
+/** Returns the member that has made a report. In `etcdpy play`, it changes while the page is open. */
+export function findReporter(report) {
+  return report?.members.find(({ id }) => id === report.member_id);
+}
+
+export function isLeaderless(report) {
+  const member = findReporter(report);
+  return Boolean(member) && !member.leader;
+}
+
 /**
  * Returns {report, error, reload} for a past period, or no report without `since`.
  * `since` and `until` are Unix times in milliseconds; a negative one is relative to now.

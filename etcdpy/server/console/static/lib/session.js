@@ -12,6 +12,8 @@ export const session = new Store({
   v2: null, // {user, authorization} or null.
   isExpired: false, // Whether the member rejected credentials that it had accepted.
   isGuest: false, // Whether the user chose to continue without logging in.
+  isClosing: false, // Whether the browser is about to replace this page.
+  hasFailedLogout: recall("sessionStorage", "hasFailedLogout"), // The last token may still work.
   epoch: 0, // Increases when the credentials change, which discards all data on the page.
 });
 
@@ -24,11 +26,9 @@ export function setCredentials(changes) {
   const { v2 } = { ...session.state, ...changes };
   if (v2) remember("sessionStorage", "v3", null);
   else if ("v3" in changes) remember("sessionStorage", "v3", changes.v3);
-  session.update({ isExpired: false, ...changes, epoch: session.state.epoch + 1 });
-}
-
-export function logOut() {
-  setCredentials({ v3: null, v2: null, isGuest: false });
+  remember("sessionStorage", "hasFailedLogout", null);
+  const epoch = session.state.epoch + 1;
+  session.update({ isExpired: false, hasFailedLogout: false, ...changes, epoch });
 }
 
 /**

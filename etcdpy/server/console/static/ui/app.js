@@ -1,15 +1,15 @@
 // The frame of the console, which shows the login form or the current page.
 
-import { loadListableApis } from "../lib/accounts.js";
+import { PERMISSIONS_INTERVAL_MS, loadListableApis } from "../lib/accounts.js";
 import { target } from "../lib/api.js";
 import { useLoad } from "../lib/polling.js";
 import {
   html, useEffect, useErrorBoundary, useLayoutEffect, useRef, useState,
 } from "../lib/preact.js";
 import { useRoute } from "../lib/router.js";
-import { needsLogin, useSession } from "../lib/session.js";
+import { hasIdentity, needsLogin, useSession } from "../lib/session.js";
 import { useStore } from "../lib/store.js";
-import { Card, Empty, ErrorState, Placeholder } from "./components.js";
+import { Card, Empty, ErrorState, Notice, Placeholder } from "./components.js";
 import { LoginDialog, LoginPage } from "./login.js";
 import { Masthead } from "./masthead.js";
 import { findRoute, loadPage, offeredRoutes } from "./routes.js";
@@ -28,6 +28,7 @@ function Page({ route, params }) {
 function Main({ route, params }) {
   const state = useSession();
   const { member } = useStore(target);
+  if (state.isClosing) return html`<${Placeholder} />`;
   if (route?.path === "/play" && state.info?.is_play !== false) {
     // This page must work while the selected member is down.
     return html`<${Page} key="play" route=${route} params=${params} />`;
@@ -47,15 +48,17 @@ function Main({ route, params }) {
 
 /** Returns the pages to navigate to. A link to the users page still says that it needs root. */
 function usePermittedRoutes() {
-  const { info, epoch } = useSession();
-  const { data: apis } = useLoad(async () => info && loadListableApis(), [info, epoch]);
+  const state = useSession();
+  const { info, epoch } = state;
+  const intervalMs = hasIdentity(state) ? PERMISSIONS_INTERVAL_MS : 0;
+  const { data: apis } = useLoad(async () => info && loadListableApis(), [info, epoch], intervalMs);
   const listed = offeredRoutes(info).filter(({ key }) => key);
   return listed.filter(({ path }) => path !== "/users" || apis?.length !== 0);
 }
 
 export function App() {
   const { path, params } = useRoute();
-  const { info } = useSession();
+  const { info, hasFailedLogout } = useSession();
   const [dialog, setDialog] = useState(null);
   const main = useRef();
   const lastPath = useRef(path);
@@ -84,6 +87,12 @@ export function App() {
     <a class="skip-link button primary" href="#main" onClick=${skip}>Skip to content</a>
     <${Masthead} routes=${routes} path=${path} onOpen=${setDialog} />
     <main id="main" class="main stack" tabindex="-1" ref=${main}>
+      ${hasFailedLogout && html`
+        <${Notice} tone="warn">
+          This tab is logged out, but the cluster has not confirmed that your v3 token has ended. If
+          somebody has copied the token, change your password.
+        <//>
+      `}
       <${Main} route=${route} params=${params} />
     </main>
     ${dialog === "shortcuts" && html`<${ShortcutsDialog} routes=${routes} onClose=${close} />`}

@@ -2,9 +2,10 @@
 
 import { displayText } from "../lib/bytes.js";
 import { formatClock } from "../lib/format.js";
+import { logOut } from "../lib/login.js";
 import { html } from "../lib/preact.js";
-import { useReport } from "../lib/report.js";
-import { apisWithoutLogin, logOut, needsLogin, useSession } from "../lib/session.js";
+import { findReporter, isLeaderless, useReport } from "../lib/report.js";
+import { apisWithoutLogin, needsLogin, useSession } from "../lib/session.js";
 import { toggleTheme, useTheme } from "../lib/theme.js";
 import { Button, Name, Notice } from "./components.js";
 import { Icon, Mark } from "./icons.js";
@@ -15,13 +16,17 @@ function Connection() {
   if (error && !error.isDenied) {
     return html`<span class="connection is-lost wide-only"><${Icon} name="bad" />Offline</span>`;
   }
-  // In `etcdpy play`, the member that responds changes while the page is open.
-  const source = report?.members.find(({ id }) => id === report.member_id);
-  return report && html`
-    <span class="connection wide-only">
-      <${Icon} name="pulse" />
-      <span>Live from <${Name} value=${info.name} text=${source?.name} /></span>
-    </span>
+  if (!report) return null;
+  const name = html`<${Name} value=${info.name} text=${findReporter(report)?.name} />`;
+  if (isLeaderless(report)) {
+    return html`
+      <span class="connection is-lost wide-only">
+        <${Icon} name="bad" /><span>No leader at ${name}</span>
+      </span>
+    `;
+  }
+  return html`
+    <span class="connection wide-only"><${Icon} name="pulse" /><span>Live from ${name}</span></span>
   `;
 }
 
