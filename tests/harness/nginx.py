@@ -1,4 +1,16 @@
-"""The configuration of an nginx reverse proxy in front of a member."""
+"""An nginx reverse proxy in front of a member."""
+
+import shutil
+import socket
+import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+from tests.harness.deadlines import DEADLINE_S
+from tests.harness.process import wait_until
 
 #: What surrounds nginx's `server` block: one foreground process that writes only to its directory.
 NGINX = """
@@ -11,3 +23,24 @@ http {{
     {server}
 }}
 """
+
+
+def _is_listening(port: int) -> bool:
+    with socket.socket() as probe:
+        return probe.connect_ex(("127.0.0.1", port)) == 0
+
+
+@contextmanager
+def running_nginx(directory: Path, server: str, port: int) -> Iterator[None]:
+    """Run nginx with a `server` block that listens on `port`, or skip the test without nginx."""
+    program = shutil.which("nginx") or shutil.which("nginx", path="/usr/sbin")
+    if program is None:
+        pytest.skip("needs nginx: apt-get install nginx")
+    path = directory / "nginx.conf"
+    path.write_text(NGINX.format(directory=directory, server=server))
+    with subprocess.Popen([program, "-e", "stderr", "-c", path]) as process:
+        try:
+            wait_until(lambda: _is_listening(port), DEADLINE_S, "nginx listens")
+            yield
+        finally:
+            process.kill()

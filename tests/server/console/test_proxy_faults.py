@@ -1,8 +1,5 @@
 """The console explains what a real nginx in front of it rejects, and recovers from rate limits."""
 
-import shutil
-import socket
-import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -10,10 +7,9 @@ from pathlib import Path
 import pytest
 
 from etcdpy.testing import Etcd
-from tests.harness.nginx import NGINX
+from tests.harness.nginx import running_nginx
 from tests.harness.ports import free_port
-from tests.harness.process import wait_until
-from tests.server.console.browser import TIMEOUT_S, screenshot
+from tests.server.console.browser import screenshot
 from tests.server.console.keys_page import KeysPage
 from tests.server.console.requests import base64, send
 
@@ -42,27 +38,12 @@ server {{
 """
 
 
-def is_listening(port: int) -> bool:
-    with socket.socket() as probe:
-        return probe.connect_ex(("127.0.0.1", port)) == 0
-
-
 @contextmanager
 def nginx(etcd: Etcd, directory: Path) -> Iterator[str]:
     """Yield the URL of an nginx. Its name is not local, so browsers send no `Sec-Fetch-Site`."""
-    program = shutil.which("nginx") or shutil.which("nginx", path="/usr/sbin")
-    if program is None:
-        pytest.skip("needs nginx: apt-get install nginx")
     port = free_port()
-    path = directory / "nginx.conf"
-    server = SERVER.format(port=port, member=etcd.client_url)
-    path.write_text(NGINX.format(directory=directory, server=server))
-    with subprocess.Popen([program, "-e", "stderr", "-c", path]) as process:
-        try:
-            wait_until(lambda: is_listening(port), TIMEOUT_S, "nginx listens")
-            yield f"http://proxy.test:{port}"
-        finally:
-            process.kill()
+    with running_nginx(directory, SERVER.format(port=port, member=etcd.client_url), port):
+        yield f"http://proxy.test:{port}"
 
 
 def test_a_page_that_cannot_start_gives_the_reason(etcd: Etcd, page: Page, tmp_path: Path) -> None:
