@@ -15,6 +15,7 @@ from etcdpy.cluster.apply.applier import ResultReceiver
 from etcdpy.http.exchange import Exchange
 from etcdpy.server.audit import fields, reasons
 from etcdpy.server.audit.log import AuditLog
+from etcdpy.server.v2.audit.renewals import Renewals
 from etcdpy.server.v2.plans import key_of
 from etcdpy.tree.command import Command, CommandKind
 from etcdpy.tree.event import Event
@@ -59,6 +60,7 @@ class KeysAudit:
         Its second argument says whether the request is known to have passed the permission check.
         """
         self.log = log
+        self.renewals = Renewals()
         self._find_user = find_user
 
     def wrap(self, exchange: Exchange, command: Command, outcome: ResultReceiver) -> ResultReceiver:
@@ -113,15 +115,6 @@ def _message_of(error: EtcdError) -> bytes:
     return error_texts.ERROR_TEXTS[error.code].message.encode()
 
 
-def _is_renewal(event: Event) -> bool:
-    """Return whether a write kept a key's value, and kept or extended a TTL that it already had."""
-    before = event.prev_node
-    after = event.node
-    if before is None or before.expiration_ns is None or after.expiration_ns is None:
-        return False
-    return after.value == before.value and after.expiration_ns >= before.expiration_ns
-
-
 def _key_field(action: bytes, path: bytes, extra: bytes) -> bytes:
     return fields.one_key(action, path[_ROOT_SIZE:] or b"/", extra)
 
@@ -153,7 +146,7 @@ class _AuditedWrite:
         """Record the change. The event has the full name of an in-order key."""
         self._exchange.is_audited = True
         try:
-            if not _is_renewal(event):
+            if not self._audit.renewals.observe(event):
                 self._audit.record_applied(self._start, self._describe(event.node.key), event)
         except Exception as failure:  # this runs inside the apply loop, which must continue
             self._audit.log.drop_after(failure)
