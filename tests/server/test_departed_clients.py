@@ -70,7 +70,7 @@ def test_a_starting_member_forgets_a_request_at_once():
 
 @pytest.mark.parametrize("method", [b"DELETE", b"PUT", b"POST"])
 def test_a_starting_member_does_not_take_a_write_without_a_body_for_a_read(monkeypatch, method):
-    monkeypatch.setattr("etcdpy.server.router._HALF_CLOSE_NS_MAX", 10**15)
+    monkeypatch.setattr(tcp_options, "PROMPT_EOF_S", 1000)
     with ServerThread(is_ready=False) as server, send(server, request(method, PATH)) as sock:
         held = server.server._held
         sock.shutdown(socket.SHUT_WR)
@@ -81,7 +81,7 @@ def test_a_starting_member_does_not_take_a_write_without_a_body_for_a_read(monke
 
 
 def test_a_starting_member_keeps_the_read_of_a_client_that_half_closes_at_once(monkeypatch):
-    monkeypatch.setattr("etcdpy.server.router._HALF_CLOSE_NS_MAX", 10**15)
+    monkeypatch.setattr(tcp_options, "PROMPT_EOF_S", 1000)
     with ServerThread(is_ready=False) as server, send(server, request()) as sock:
         sock.shutdown(socket.SHUT_WR)
         wait_for(lambda: all(one.connection.is_half_closed for one in server.server._held))

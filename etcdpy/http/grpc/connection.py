@@ -15,7 +15,7 @@ from typing import Final
 from etcdpy.base.error_texts import STOPPED
 from etcdpy.base.go.durations import NS_PER_S
 from etcdpy.base.go.grpc_codes import Code
-from etcdpy.base.system.tcp_options import limit_unsent
+from etcdpy.base.system.tcp_options import PROMPT_EOF_S, find_eof_delay_s, limit_unsent
 from etcdpy.http.grpc.calls import Call
 from etcdpy.http.grpc.overtaking import Overtaking
 from etcdpy.http.grpc.reader import CONNECTION_WINDOW, DRAIN_PAYLOAD, FrameReader
@@ -209,16 +209,17 @@ class Connection:
             self._resume_reading()
 
     def eof_received(self) -> bool:
-        """Keep the sending side open while a response is pending, if the transport supports
-        that.
-        """
+        """Keep the sending side open while a response is pending, unless the client has left."""
         sender = self._sender
         sender.has_eof = True
         sender.flush()  # the transport may close right after this call
         sender.is_draining = True
         if self.info.is_tls or self._server.cancels_at_eof:
             return False
-        return not self._is_ended and sender.has_pending_request
+        if self._is_ended or sender.transport is None or not sender.has_pending_request:
+            return False
+        delay_s = find_eof_delay_s(sender.transport.get_extra_info("socket"))
+        return delay_s is None or delay_s < PROMPT_EOF_S
 
     def connection_lost(self, exc: BaseException | None) -> None:
         """Cancel all calls, and unregister from the server."""

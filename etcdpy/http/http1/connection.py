@@ -2,8 +2,9 @@
 
 It behaves like etcd's server, for members and proxies alike. `receiver` parses requests by Go's
 rules. Each request becomes an `exchange`, and pipelined requests wait until its handler ends it. A
-client that has half-closed the connection still gets its responses. A connection has no task: an
-idle watch costs only this object, its transport and the exchange's responder.
+client that half-closes the connection right after its requests still gets its responses. One that
+does so later has given up, and its connection is closed. A connection has no task: an idle watch
+costs only this object, its transport and the exchange's responder.
 
 Source: spec/v2/keys.md section 19, spec/v2/watch.md section 5; RFC 9112.
 """
@@ -31,6 +32,8 @@ from etcdpy.http.usage.origin import NO_ORIGIN
 #: How long a client may keep sending after our last response, so that a TCP reset does not destroy
 #: that response. The value is Go's.
 LINGER_S = 0.5
+#: How long a handler has to begin its response, once its client seems to have given up.
+LAST_RESPONSE_S = 0.1
 #: The limit on pipelined bytes that are read ahead of the current request. It is not 0, because
 #: only reading detects that the client has disconnected.
 _READ_AHEAD_BYTES_MAX = 64 * 1024
@@ -44,6 +47,7 @@ class Connection(Channel):
     __slots__ = (
         "_authorization",
         "_exchange",
+        "_has_given_up",
         "_is_closing",
         "_is_draining",
         "_is_processing",
@@ -65,8 +69,8 @@ class Connection(Channel):
         self.transport: asyncio.Transport | None = None
         self.may_be_http2 = False  # on a port for both protocols, until the first bytes arrive
         self._exchange: Exchange | None = None
-        # A connection waits for the rest of a head, for more of a body, or to close, but never for
-        # two of these at once. One timer therefore serves all three.
+        # A connection waits for the rest of a head, for more of a body, for a last response, or to
+        # close, but never for two of these at once. One timer therefore serves all four.
         self._timer: asyncio.TimerHandle | None = None
         self._send_timeout: SendTimeout | None = None  # created on the first `pause_writing`
         self._authorization = b""  # of the latest request; it identifies the client
@@ -76,6 +80,7 @@ class Connection(Channel):
         self._is_turn_due = False
         self._is_reading_paused = False
         self._is_draining = False  # close after the current response
+        self._has_given_up = False  # the EOF came too late for a client that still reads
         self._is_closing = False  # further input is discarded
         self._is_reset_armed = False  # see `reset_if_cut`
 
@@ -253,6 +258,7 @@ class Connection(Channel):
     def eof_received(self) -> bool:
         """Keep the sending side open while a response is pending."""
         self.is_half_closed = True
+        self._has_given_up = self._is_eof_final()
         if self._exchange is not None and self._exchange.responder is not None:
             self._exchange.responder.on_half_close()
         if self.info.is_tls and self._is_turn_due:
@@ -265,6 +271,16 @@ class Connection(Channel):
         # A TLS transport closes both directions, whatever this returns.
         self.server.write_batch.flush(self.transport)
         return not self.info.is_tls
+
+    def _is_eof_final(self) -> bool:
+        """Return whether an EOF is that of a closed socket, which looks like a half-close."""
+        if self._receiver.has_unread_suffix(wire.CLIENT_EOF):
+            return True  # the v2 proxy sends those bytes in place of a half-close
+        sock = None if self.transport is None else self.transport.get_extra_info("socket")
+        delay_s = tcp_options.find_eof_delay_s(sock)
+        if delay_s is None:
+            delay_s = self.server.read_budget.clock() - self._received_s
+        return delay_s >= tcp_options.PROMPT_EOF_S
 
     def connection_lost(self, exc: BaseException | None) -> None:
         """Stop the timers, abandon the current exchange, and unregister from the server."""
@@ -323,8 +339,12 @@ class Connection(Channel):
         if has_body or self._timer is not None or not receiver.is_idle or self._is_reading_paused:
             self._update_timeout()
             self._update_reading()
-        if self.is_half_closed and not receiver.unread_bytes:
-            self._end_input()
+        if self.is_half_closed:
+            if not receiver.unread_bytes:
+                self._end_input()
+            if self._has_given_up and self._exchange is not None:
+                self._stop_timer()
+                self._timer = self.server.loop.call_later(LAST_RESPONSE_S, self._close_unanswered)
 
     def _process_events(self, receiver: Receiver) -> None:
         while not self._is_closing:
@@ -462,6 +482,12 @@ class Connection(Channel):
             return
         self.server.reached[limit] += 1
         self.abort()
+
+    def _close_unanswered(self) -> None:
+        """Free the descriptor of a client that has given up, unless its response has begun."""
+        self._timer = None
+        if self._exchange is not None and not self._exchange.is_begun:
+            self.abort()
 
     def _stop_timer(self) -> None:
         if self._timer is not None:
