@@ -7,7 +7,7 @@ from etcdpy.base.errors import EtcdError
 from etcdpy.base.go.gojson.writer import PIECE_BYTES, escape_in_pieces, format_time, quote
 from etcdpy.http.messages import form
 from etcdpy.http.messages.wire import Request
-from etcdpy.server.v2 import params, plans
+from etcdpy.server.v2 import mistakes, plans
 from etcdpy.server.v2.events import render_event, render_event_pieces
 from etcdpy.tree.command import encode
 from etcdpy.tree.event import ACTIONS, Event, NodeView
@@ -78,7 +78,7 @@ def test_each_combination_of_parameters_gives_the_oracles_command():
     for method, *fields in itertools.product(("PUT", "POST"), *choices):
         request = Request(method, b"/v2/keys/a", b"&".join(fields))
         try:
-            expected = oracle.command(method, b"/1/a", params.parse(request), now_ns)
+            expected = oracle.command(method, b"/1/a", mistakes.parse_write(request), now_ns)
         except EtcdError:
             continue
         assert encode(plans.parse(request, now_ns).command) == encode(expected), request

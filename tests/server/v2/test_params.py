@@ -7,14 +7,15 @@ import pytest
 from etcdpy.base.errors import EtcdError
 from etcdpy.http.messages.form import FORM_TYPE
 from etcdpy.http.messages.wire import Request
-from etcdpy.server.v2 import params
+from etcdpy.server.v2 import mistakes, params
 from etcdpy.server.v2.params import Params
 
 
 def parse(query: bytes = b"", body: bytes | None = None, method: str = "PUT") -> Params:
-    if body is None:
-        return params.parse(Request(method, b"/v2/keys/a", query))
-    return params.parse(Request(method, b"/v2/keys/a", query, FORM_TYPE, body))
+    request = Request(method, b"/v2/keys/a", query)
+    if body is not None:
+        request = Request(method, b"/v2/keys/a", query, FORM_TYPE, body)
+    return params.parse(request) if method in ("GET", "HEAD") else mistakes.parse_write(request)
 
 
 def given_in(asked: Params) -> dict[str, object]:
