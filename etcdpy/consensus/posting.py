@@ -20,7 +20,6 @@ from etcdpy.consensus.messages import (
     HINT_COMMIT_ONLY,
     HINT_CONFINED,
     HINT_LEADER_CONFIRMED,
-    HINT_PROBE_RESPONSE,
     HINT_TRANSFER,
     PROPOSE,
     Entry,
@@ -214,6 +213,5 @@ def make_probe_response(state: State, probe: Message, *, is_disk_stalled: bool) 
         state.id,
         probe.term,
         is_rejected=is_disk_stalled,
-        hint=HINT_PROBE_RESPONSE,
         context=probe.probe_number,
     )

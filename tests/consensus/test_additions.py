@@ -44,7 +44,6 @@ def test_a_probe_gets_its_response_without_a_batch() -> None:
         responses = fixture.collector.of_kind(MessageKind.HEARTBEAT_RESPONSE)
         await fixture.driver.stop()
         assert [response.is_probe for response in responses] == [True]
-        assert responses[0].hint == 1  # for a neighbour with release 1.0
 
     run(main)
 

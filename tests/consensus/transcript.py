@@ -395,7 +395,7 @@ class Stage:
 
 
 _FIELDS = {"from": "sender"}
-#: These set `is_rejected` for a neighbour with release 1.0, and reject nothing.
+#: These set `is_rejected` as the promise of confinement, and reject nothing.
 _KINDS_OF_A_LEADER = (MessageKind.APPEND, MessageKind.HEARTBEAT, MessageKind.SNAPSHOT)
 _KINDS_WITH_HINT = {MessageKind.APPEND, MessageKind.APPEND_RESPONSE, MessageKind.VOTE}
 

@@ -12,7 +12,7 @@ import pytest
 from tests.harness.auth_requests import etcdctl, succeed
 from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, Member
-from tests.harness.releases import PREVIOUS, unpack_release
+from tests.harness.releases import RELEASE_1, unpack_release
 
 pytestmark = [
     pytest.mark.skipif(sys.platform != "linux", reason="limits another process's memory"),
@@ -43,10 +43,10 @@ def member(tmp_path_factory) -> Iterator[Member]:
 
 @pytest.fixture
 def upgraded(tmp_path) -> Iterator[Member]:
-    """A member with limited memory, and with keys that the previous release has accepted."""
+    """A member with limited memory, and with keys that release 1.0.0 has accepted."""
     with Member(Kind.ETCDPY, tmp_path / "member", "--snapshot-count=20") as member:
         current = member.sources
-        member.sources = unpack_release(PREVIOUS)
+        member.sources = unpack_release(RELEASE_1)
         member.start()
         for key in (STORED, "/other" + "/a" * 599):
             assert member.request("PUT", f"/v2/keys{key}", {"value": "v"}).status == 201

@@ -1,4 +1,4 @@
-"""Every cluster reaches the latest feature level before it serves, also beside release 1.0."""
+"""A cluster that is founded beside the previous release raises its level before it serves."""
 
 from collections.abc import Iterator, Sequence
 from pathlib import Path
@@ -10,16 +10,13 @@ from etcdpy.base.levels import LATEST
 from tests.harness.cluster import Cluster, ClusterMember
 from tests.harness.deadlines import DEADLINE_S
 from tests.harness.healing import keys_of, make_leader, write_keys
-from tests.harness.process import ROOT, Kind
+from tests.harness.process import Kind
 from tests.harness.releases import PREVIOUS, unpack_release
 from tests.integration.upgrades import SHORT_TAIL, catch_up, restart_with
 
-#: The level at which release 1.0 stays until all founders have started.
-LEVEL_WITHOUT_FOUNDER = 5
 SNAPSHOT_COUNT = 10
 RAISED = f" to {LATEST}\n"
 READY = "ready to serve client requests"
-REMEDY = "upgrade that member, and remove its --max-feature-level"
 
 
 @pytest.fixture
@@ -93,63 +90,3 @@ def test_both_releases_found_a_cluster_exchange_snapshots_and_roll_back(
                 member.sources = previous
         cluster.restart()
         check_equal(cluster.members, keys)
-
-
-def test_a_cluster_that_lacks_a_founder_is_upgraded_one_by_one(cluster: Cluster) -> None:
-    first, second, late = cluster.members
-    for member in cluster.members:
-        member.sources = unpack_release(PREVIOUS)
-    cluster.restart([first, second])
-    cluster.identify()
-    first.wait_for_log(f" to {LEVEL_WITHOUT_FOUNDER}\n")
-    keys = write_both_apis(first, "a")
-    assert RAISED not in first.log_text()
-
-    restart_with(ROOT, first)
-    check_raised_before_ready(first)
-    second.wait_for_log(RAISED)
-    keys += write_both_apis(second, "b")
-    check_equal([first, second], keys)
-
-    restart_with(ROOT, second, late)
-    check_equal(cluster.members, keys)
-
-
-def test_a_learner_raises_the_level_under_a_previous_leader_despite_an_alarm(
-    cluster: Cluster,
-) -> None:
-    first, second, late = cluster.members
-    for member in (first, second):
-        member.sources = unpack_release(PREVIOUS)
-        member.options += ("--strict-reconfig-check=false",)  # a founder is missing
-    cluster.restart([first, second])
-    cluster.identify()
-    first.wait_for_log(f" to {LEVEL_WITHOUT_FOUNDER}\n")
-    learner = cluster.prepare()
-    alarm = {"action": "ACTIVATE", "alarm": "NOSPACE", "memberID": int(first.id, 16)}
-    cluster.request_any("POST", "/v3/maintenance/alarm", alarm)
-    added = {"peerURLs": [learner.peer_url], "isLearner": True}
-    cluster.request_any("POST", "/v3/cluster/member/add", added)
-    cluster.configure_join(learner)
-    for member in (first, second):
-        assert member.request("GET", "/v2/keys/?quorum=true").status == 200  # it lists the learner
-
-    check_raised_before_ready(learner.start())
-    first.wait_for_log(RAISED)
-    assert not late.is_running
-
-
-def test_a_pinned_member_and_its_peer_both_name_the_remedy(cluster: Cluster) -> None:
-    new, pinned, third = cluster.members
-    pinned.sources = unpack_release(PREVIOUS)
-    usual_options = pinned.options
-    pinned.options += (f"--max-feature-level={LATEST - 1}",)
-    pinned.launch()
-    cluster.restart([new, third])
-    keys = write_both_apis(new, "a")
-    for member in (new, pinned):
-        member.wait_for_log(REMEDY)
-
-    pinned.options = usual_options
-    restart_with(pinned.sources, pinned)
-    check_equal(cluster.members, keys)

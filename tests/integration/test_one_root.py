@@ -13,7 +13,7 @@ from tests.harness.originals import find_original
 from tests.harness.patient_etcdctl import PATIENT_FLAGS
 from tests.harness.prelude import PreludeMember
 from tests.harness.process import Kind, Member
-from tests.harness.releases import PREVIOUS, unpack_release
+from tests.harness.releases import RELEASE_1, unpack_release
 
 pytestmark = [pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")]
 
@@ -179,7 +179,7 @@ def test_half_a_change_fails_and_can_be_repeated(tmp_path, flags, change, statem
 def test_passwords_that_differ_work_until_the_next_change(tmp_path, flags, change, login):
     with Member(Kind.ETCDPY, tmp_path, *flags) as member:
         current = member.sources
-        member.sources = unpack_release(PREVIOUS)
+        member.sources = unpack_release(RELEASE_1)
         assert through_v3(member.start(), "root:old", "v3") == 200
         member.stop()
         member.sources = current

@@ -23,7 +23,7 @@ from tests.harness.deadlines import DEADLINE_S
 from tests.harness.healing import HealingCluster, save_snapshot, write_keys
 from tests.harness.metrics import raft_metric
 from tests.harness.process import ROOT, Kind, Member, wait_until
-from tests.harness.releases import FORMAT_8, PREVIOUS, unpack_release
+from tests.harness.releases import FORMAT_8, PREVIOUS, RELEASE_1, unpack_release
 from tests.harness.restore_commands import etcdpy
 from tests.harness.shipping import wait_for_checkpoints
 from tests.server.healing.recover_command import recover
@@ -159,7 +159,10 @@ def test_the_previous_release_restores_a_snapshot_file(source: Source, tmp_path:
         check_restored(member, source)
 
 
-@pytest.mark.parametrize("release", [PREVIOUS, pytest.param(FORMAT_8, marks=pytest.mark.soak)])
+@pytest.mark.parametrize(
+    "release",
+    [PREVIOUS, *(pytest.param(old, marks=pytest.mark.soak) for old in (RELEASE_1, FORMAT_8))],
+)
 def test_the_backups_of_an_earlier_release_are_restored(tmp_path: Path, release: str) -> None:
     source = make_source(tmp_path / "source", unpack_release(release))
     for words in (("restore", source.backup), ("snapshot", "restore", source.snapshot_file)):

@@ -3,7 +3,6 @@
 from dataclasses import dataclass
 from typing import Final
 
-from etcdpy.base.api_warnings import API_STATUS_PATH
 from etcdpy.base.system.real_clock import monotonic
 from etcdpy.client.admin.member_calls import Member, to_member_id
 from etcdpy.client.arguments import to_positive
@@ -12,7 +11,6 @@ from etcdpy.client.core.balancer import RESPONSE_TIMEOUT_S
 from etcdpy.client.runtime import Runtime, run_at
 from etcdpy.exceptions import DeadlineExceededError, RequestError, UnavailableError
 from etcdpy.pb.messages import maintenance
-from etcdpy.pb.messages.api_status import ApiStatusResponse
 
 _SERVICE: Final = "/etcdserverpb.Maintenance/"
 #: In the order of the values of the AlarmType and AlarmAction enums.
@@ -85,17 +83,6 @@ def status() -> Call[MemberStatus]:
         )
 
     return Call(_SERVICE + "Status", b"", decode)
-
-
-def has_v2_keys() -> Call[bool]:
-    """Ask an etcdpy member whether it stores v2 keys."""
-    return Call(
-        API_STATUS_PATH,
-        b"",
-        lambda data: ApiStatusResponse.read(data).has_v2_keys,
-        is_idempotent=True,
-        is_read_only=True,
-    )
 
 
 def alarms() -> Call[list[Alarm]]:

@@ -10,7 +10,6 @@ import pytest
 from tests.cli.etcdctl.cluster import LEAVES_SOCKETS, Etcdctl
 from tests.cli.etcdctl.v2.our_etcdctl import OurCtl
 from tests.harness.process import Kind, Member
-from tests.harness.releases import PREVIOUS, unpack_release
 
 pytestmark = LEAVES_SOCKETS
 
@@ -90,11 +89,9 @@ def test_a_user_exports_the_hidden_keys_that_it_may_read(tmp_path):
         assert (alice.run("export", "/").code, ctl.run("export", "/app").code) == (4, 4)
 
 
-@pytest.mark.parametrize("kind", [Kind.ETCDPY, Kind.ETCD])
-def test_a_server_that_cannot_list_hidden_keys_needs_the_flag(tmp_path, kind):
-    with Member(kind, tmp_path, "--enable-v2") as member:
-        if kind is Kind.ETCDPY:
-            member.sources = unpack_release(PREVIOUS)
+@pytest.mark.live
+def test_a_server_that_cannot_list_hidden_keys_needs_the_flag(tmp_path):
+    with Member(Kind.ETCD, tmp_path, "--enable-v2") as member:
         v2, v3 = OurCtl(member.start()), Etcdctl(member)
         for key in ("/app/_key", "/app/shown"):
             v2("set", key, "1")

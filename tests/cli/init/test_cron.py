@@ -1,5 +1,6 @@
 """The folder carries the check that cron runs, and `install` keeps it current."""
 
+import json
 import os
 import shutil
 import subprocess
@@ -9,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.cli.init.commands import init, try_init
-from tests.harness.releases import PREVIOUS, unpack_release
+from tests.harness.releases import RELEASE_1, unpack_release
 
 INSTALLED = "cron.d/etcdpy"
 
@@ -20,7 +21,7 @@ def install_copy(machine):
 
 
 def test_the_check_follows_the_addresses_until_it_is_turned_off(machine):
-    init("prod", "--mail-to", "ops@example.com, root", "--accept", "open-api,learner")
+    init("prod", "--mail-to", "ops@example.com, root", "--accept", "backup,learner")
     assert "Wrote /etc/cron.d/etcdpy." in install_copy(machine)
     assert "No file has changed" in install_copy(machine)
     init("prod", "db2")
@@ -28,19 +29,31 @@ def test_the_check_follows_the_addresses_until_it_is_turned_off(machine):
     text = machine.files[INSTALLED].decode()
     assert "\nMAILTO=ops@example.com,root\n" in text
     assert "=https://db1:2379,https://db2:2379 " in text
-    assert " --accept open-api,learner " in text
+    assert " --accept backup,learner " in text
     assert (machine.root / "etc" / INSTALLED).stat().st_mode % 512 == 0o644
     init("prod", "--mail-to=", "--accept=")
     assert "Removed /etc/cron.d/etcdpy" in install_copy(machine)
     assert INSTALLED not in machine.files
 
 
-def test_the_check_survives_an_init_of_the_previous_release(tmp_path, monkeypatch):
+@pytest.mark.parametrize(
+    ("stored", "flag"), [("open-api,learner", " --accept learner"), ("open-api,open-guest", "")]
+)
+def test_a_stored_plan_may_accept_former_problems(tmp_path, monkeypatch, stored, flag):
     monkeypatch.chdir(tmp_path)
-    init("prod", "db1", "--mail-to=root", "--accept=learner")
-    Path("prod/.generated/version").unlink()
-    command = [sys.executable, "-m", "etcdpy", "init", "prod", "db2"]
-    environment = {**os.environ, "PYTHONPATH": str(unpack_release(PREVIOUS))}
+    init("prod", "db1", "--mail-to=root")
+    plan = Path("prod/cluster.json")
+    plan.write_text(json.dumps(json.loads(plan.read_text()) | {"accept": stored}))
+    init("prod")
+    assert f" --check{flag} --command-timeout" in Path("prod/db1/etcdpy.cron").read_text()
+    assert "--accept takes only" in try_init("prod", f"--accept={stored}")[1]
+
+
+def test_the_check_in_a_folder_of_release_1_is_kept(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    command = [sys.executable, "-m", "etcdpy", "init", "prod", "db1", "db2"]
+    command += ["--mail-to=root", "--accept=open-guest,learner"]
+    environment = {**os.environ, "PYTHONPATH": str(unpack_release(RELEASE_1))}
     subprocess.run(command, env=environment, check=True, capture_output=True)
     assert Path("prod/mail.json").exists()
     output = init("prod", "db3")

@@ -23,7 +23,7 @@ from tests.harness.healing import (
 )
 from tests.harness.loop_disk import open_or_skip
 from tests.harness.process import LISTEN_MS, ROOT, Kind, run_to_end, wait_until
-from tests.harness.releases import PREVIOUS, unpack_release
+from tests.harness.releases import RELEASE_1, unpack_release
 from tests.integration.storage.damage import flip, read_files, records_of, segments_of
 
 NOT_STRICT = "--strict-reconfig-check=false"  # or a manual change waits for five seconds
@@ -258,7 +258,7 @@ def test_a_log_directory_and_a_linked_member_directory_stay_in_use(cluster, tmp_
 @pytest.mark.parametrize("level", [4, 5])
 def test_an_old_copy_in_an_earlier_format_is_replaced(cluster, tmp_path, level):
     for member in cluster.members:
-        member.sources = unpack_release(PREVIOUS)
+        member.sources = unpack_release(RELEASE_1)
         member.options += (f"--max-feature-level={level}",)
     cluster.restart()
     member.wait_for_log(f" to {level}\n")

@@ -114,12 +114,6 @@ def test_systemd_and_the_log_show_a_problem_until_it_ends(monkeypatch, caplog):
     assert sum("has a problem" in line for line in caplog.messages) == 1
 
 
-def test_an_open_api_of_a_member_with_release_1_0_does_not_hold_up_a_rolling_upgrade():
-    report = merge(sample()._replace(problems=[Problem("open-api", "the v2 API is open")]))
-    assert report["advice"] == []
-    assert "open-api" in [problem["name"] for problem in report["problems"]]
-
-
 def test_a_rolling_restart_that_changes_a_flag_can_wait_for_empty_advice():
     report = merge(sample()._replace(problems=[Problem(Name.ACCESS, "the flags differ")]))
     assert report["advice"] == []

@@ -13,15 +13,15 @@ from tests.cli.verify.checking import verify
 from tests.harness import commands
 from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, Member, run_to_end, wait_until
-from tests.harness.releases import PREVIOUS, unpack_release
+from tests.harness.releases import PREVIOUS, RELEASE_1, unpack_release
 from tests.server.backup.shipping.helpers import Backup, put, served, start, wait_shipped
 
 SAVED = "saved snapshot"
 
 
 def start_old(member: Member, level: int) -> None:
-    """Let the previous release write keys at a feature level."""
-    member.sources = unpack_release(PREVIOUS)
+    """Let release 1.0.0 write keys at a feature level."""
+    member.sources = unpack_release(RELEASE_1)
     member.options += (f"--max-feature-level={level}",)
     start(member)
     assert member.request("PUT", "/v2/keys/old", {"value": "v2"}).status == 201

@@ -30,9 +30,9 @@ TEXTS = {
 }
 OBJECTS = (None, True, 0, 8, -1, 1e3, 1.5, b"a", [], [URL], {"a": URL}, timedelta(seconds=2))
 #: Fields that are left out, because they have a new default, or are new and have no flag.
-CHANGED = ["cors", "root_password_variable"]
+CHANGED = []
 #: Settings that get no generated values, because they now allow other values than they did.
-REDEFINED = ["if_empty", "max_feature_level"]
+REDEFINED = []
 ALL_TEXTS = [text for texts in TEXTS.values() for text in texts]
 
 

@@ -12,7 +12,7 @@ from tests.cli.etcdctl.cluster import LEAVES_SOCKETS
 from tests.cli.importing.etcd_files import put, save_directory
 from tests.harness.etcdutl import etcdutl
 from tests.harness.process import ROOT, Kind, Member, run_to_end
-from tests.harness.releases import PREVIOUS, unpack_release
+from tests.harness.releases import RELEASE_1, unpack_release
 from tests.store.foreign import check_untouched, litter
 from tests.store.saved import SNAPSHOTS, Saved, check_data, etcdpy, write_until_snapshot
 
@@ -52,7 +52,7 @@ def test_a_new_member_starts(tmp_path: Path) -> None:
 
 def test_the_migration_moves_only_its_own_files(tmp_path: Path) -> None:
     with Member(Kind.ETCDPY, tmp_path, SNAPSHOTS, "--max-feature-level=4") as member:
-        member.sources = unpack_release(PREVIOUS)
+        member.sources = unpack_release(RELEASE_1)
         write_until_snapshot(member.start())
         member.stop()
         added = litter(member.data_dir)

@@ -8,7 +8,6 @@ from __future__ import annotations  # a field's annotation must not load a lazy 
 import os
 import sys
 import time
-from binascii import b2a_base64
 from typing import Final, NamedTuple
 
 from etcdpy.base.go.grpc_codes import Code, describe_status
@@ -24,9 +23,6 @@ from etcdpy.pb.messages import Message
 
 #: After this many seconds, a command without a timeout prints why it is still waiting.
 _EXPLAIN_AFTER_S: Final = 2.0
-#: This is for a neighbour with release 1.0, which gives v2's root no token, and ends its denial
-#: like this.
-_NEEDS_V2_PASSWORD: Final = "needs the root user of the v2 API"
 #: With these codes, a call has ended without a verdict from the cluster.
 _INTERRUPTIONS: Final = (Code.DEADLINE_EXCEEDED, Code.INTERNAL, Code.UNAVAILABLE)
 
@@ -139,10 +135,6 @@ class Client:
         channel = self.connect()
         path = _path(method)
         response = channel.call(path, message, timeout_s=time_limit_s, is_idempotent=is_idempotent)
-        if response.status.text.endswith(_NEEDS_V2_PASSWORD) and self._security.password:
-            login = os.fsencode(f"{self._security.user}:{self._security.password}")
-            basic = (b"authorization", b"Basic " + b2a_base64(login, newline=False))
-            response = channel.call(path, message, timeout_s=time_limit_s, metadata=(basic,))
         if response.status.code == Code.DEADLINE_EXCEEDED:
             self._explain()
         elif response.status.code in (Code.UNAVAILABLE, Code.RESOURCE_EXHAUSTED):

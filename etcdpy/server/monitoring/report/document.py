@@ -5,7 +5,7 @@ from typing import Any, Final
 
 from etcdpy.base.condition import State
 from etcdpy.base.manual import MANUAL
-from etcdpy.base.problems import CRITICAL, FORMER_NAMES, UNKNOWN, Name, Problem, merge_problems
+from etcdpy.base.problems import CRITICAL, UNKNOWN, Name, Problem, merge_problems
 from etcdpy.consensus.quorum import majority
 from etcdpy.mvcc.alarms import ALARM_NAMES, NOSPACE
 from etcdpy.server.monitoring import memory_use
@@ -120,10 +120,7 @@ def _describe_problems(
 
 def _to_sentences(problems: list[Problem]) -> list[str]:
     """Return the problems' texts."""
-    # The filter is for a neighbour with release 1.0: a rolling upgrade waits for empty advice.
-    return [
-        problem.text.rstrip(".") + "." for problem in problems if problem.name not in FORMER_NAMES
-    ]
+    return [problem.text.rstrip(".") + "." for problem in problems]
 
 
 def _describe_member(part: Part, leader: Sample | None, *, has_alarm: bool) -> dict[str, Any]:

@@ -229,7 +229,7 @@ def test_v3_authentication_alone_is_no_problem_and_old_cron_lines_still_pass(sin
     expect([single, down], "UNKNOWN", "authentication failed", flags=["--user=root:wrong"])
     assert http(single, "PUT", "/v2/keys/a?value=1", None, basic("root:secret")).status == 201
     expect([single], "OK", flags=root)
-    expect([single], "OK", flags=[*root, "--accept=open-api,open-guest"])
+    expect([single], "UNKNOWN", "--accept takes", flags=[*root, "--accept=open-api"])
 
 
 def test_v2_authentication_alone_is_no_problem_and_only_root_learns_that(single):

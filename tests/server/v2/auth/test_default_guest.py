@@ -9,7 +9,7 @@ from tests.cli.importing.running import run_import
 from tests.harness.auth_requests import basic, etcdctl, http, succeed
 from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, Member, wait_until
-from tests.harness.releases import PREVIOUS, unpack_release
+from tests.harness.releases import RELEASE_1, unpack_release
 
 ROOT = basic("root:pw")
 GUEST = "/v2/auth/roles/guest"
@@ -33,10 +33,10 @@ def enable(member):
     assert http(member, "PUT", "/v2/auth/enable").status == 200
 
 
-def start_previous_release(member):
-    """Start the previous release with its default guest. The next start is an upgrade."""
+def start_release_1(member):
+    """Start release 1.0.0 with its default guest. The next start is an upgrade."""
     current = member.sources
-    member.sources = unpack_release(PREVIOUS)
+    member.sources = unpack_release(RELEASE_1)
     member.start()
     member.sources = current
     enable(member)
@@ -80,7 +80,7 @@ def test_only_the_revocation_of_all_keys_may_change_nothing(member):
 
 
 def test_the_upgrade_empties_a_default_guest_and_the_logged_command_undoes_that(member):
-    start_previous_release(member)
+    start_release_1(member)
     restart(member)
     assert not is_open(member)
     wait_until_emptied(member)
@@ -92,7 +92,7 @@ def test_the_upgrade_empties_a_default_guest_and_the_logged_command_undoes_that(
 
 
 def test_the_upgrade_keeps_an_edited_guest(member):
-    start_previous_release(member)
+    start_release_1(member)
     assert change_guest(member, "revoke", write=["/*"]) == 200
     assert change_guest(member, "grant", write=["/*"]) == 200
     restart(member)
@@ -107,7 +107,7 @@ def test_a_restore_or_an_import_empties_only_a_default_guest(member, tmp_path, w
         if way == "import":
             enable(old.start())
         else:
-            start_previous_release(old)
+            start_release_1(old)
         if is_edited:
             assert change_guest(old, "revoke", write=["/*"]) == 200
             assert change_guest(old, "grant", write=["/*"]) == 200

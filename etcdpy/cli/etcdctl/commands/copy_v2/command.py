@@ -11,7 +11,6 @@ from typing import Final
 from etcdpy.base.go.grpc_codes import Code
 from etcdpy.cli.common.http1 import Server
 from etcdpy.cli.common.v2_client import V2Client
-from etcdpy.cli.etcdctl.client.api_status import has_auth
 from etcdpy.cli.etcdctl.client.connection import Client
 from etcdpy.cli.etcdctl.commands.copy_v2.leases import TTL_S_MAX, Leases
 from etcdpy.cli.etcdctl.commands.copy_v2.listing import Node
@@ -75,7 +74,7 @@ def _is_protected(client: Client) -> bool:
     """Return whether the v3 keys of the connected cluster need a login. Raises: CallError."""
     credentials = client.transport.credentials
     has_got_token = credentials.can_log_in and credentials.metadata
-    if has_got_token or has_auth(client):
+    if has_got_token:
         return True
     try:
         return client.call("Auth/AuthStatus", b"", AuthStatusResponse).enabled

@@ -8,7 +8,6 @@ from typing import Final
 from etcdpy.base.go.gotext import go_value
 from etcdpy.base.manual import MANUAL
 from etcdpy.base.problems import (
-    ACCEPTABLE_NAMES,
     CRITICAL,
     UNKNOWN,
     WARNING,
@@ -43,7 +42,7 @@ def check(invocation: Invocation) -> int:
         invocation.require_arguments(0, 0, "cluster status takes no arguments")
         if invocation.output.format_name not in ("simple", "table", "json"):
             raise invocation.output.unsupported_format_error()
-        if unknown_names := set(accepted) - ACCEPTABLE_NAMES:
+        if unknown_names := set(accepted) - set(Name):
             raise ArgumentsError(
                 f"--accept takes {', '.join(Name)}, but not {go_value(min(unknown_names))}"
             )
