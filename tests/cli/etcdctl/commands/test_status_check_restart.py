@@ -142,7 +142,7 @@ def test_a_disk_without_inodes(single, tmp_path):
 
     for count, *shown in [(9, "WARNING", "inodes"), (0, "CRITICAL", "df -i"), (99, "OK")]:
         leave(count)
-        expect(single, *shown)
+        expect(single, *shown, accepted="learner")
     leave(0)
     wait_until(lambda: not etcdctl(single, "put", "a", "b"), DEADLINE_S, "the next snapshot")
     assert single.wait_exit() == 1

@@ -23,6 +23,8 @@ from etcdpy.cli.etcdctl.output.prompts import read_password
 from etcdpy.cli.etcdctl.output.terminal import printable
 from etcdpy.http.grpc.endpoints import Endpoint
 from etcdpy.pb.messages.auth import AuthStatusResponse
+from etcdpy.pb.messages.kv import RangeResponse
+from etcdpy.pb.requests import RangeRequest
 
 #: etcd sends nothing until it has built the whole listing, which can exceed the usual timeout.
 _SILENCE_S: Final = 60.0
@@ -77,13 +79,17 @@ def _is_protected(client: Client) -> bool:
     if has_got_token:
         return True
     try:
-        return client.call("Auth/AuthStatus", b"", AuthStatusResponse).enabled
+        if client.call("Auth/AuthStatus", b"", AuthStatusResponse).enabled:
+            return True
+        # If only v2 has authentication, the status hides that, but a read is denied.
+        client.call("KV/Range", RangeRequest(b"/").encode(), RangeResponse)
     except CallError as error:
         if error.status == Code.PERMISSION_DENIED:  # etcd tells only root
             return True
         if error.status == Code.UNIMPLEMENTED:  # etcd 3.4
             return False
         raise
+    return False
 
 
 def _source_of(invocation: Invocation) -> Source:
