@@ -10,10 +10,11 @@ import pytest
 
 from tests.harness.deadlines import DEADLINE_S, scaled
 from tests.harness.process import wait_until
+from tests.harness.releases import PREVIOUS, read_released
 from tests.style.files import ROOT
 from tests.style.repositories import commit, git
-from tools.compatible.__main__ import ALLOWED, PUBLIC_TESTS, main
-from tools.compatible.project import follow_moves
+from tools.compatible.__main__ import ALLOWED, main
+from tools.compatible.project import drop_imports, follow_moves
 from tools.compatible.results import Results, find_problems, read_allowed
 
 CHANGELOG = ROOT / "CHANGELOG.md"
@@ -21,22 +22,24 @@ MOVES = {
     "etcdpy.store.wal": "etcdpy.store.wal.writer",
     "etcdpy.tree.marks": "etcdpy.tree.paths",
 }
+PACKAGE = "__all__ = ['Client']\nclass Client: pass\nRESULT = {}\n"
+#: With this, all tests of a file use the public API.
+PUBLIC = "import etcdpy, pytest\n@pytest.fixture(autouse=True)\ndef client(): etcdpy.Client()\n"
 RELEASE = {
     "pytest.ini": "[pytest]\n",
     "etcdpy_pytest/__init__.py": "",
-    "etcdpy/__init__.py": "RESULT = 1\n",
+    "etcdpy/__init__.py": PACKAGE.format(1),
     "etcdpy/moved.py": "LIMIT = 5\n",
     "etcdpy/removed.py": "NAME = 'internal'\n",
-    "tests/client/test_removed.py": "import etcdpy.removed\n",
+    "tests/client/test_removed.py": PUBLIC + "import etcdpy.removed\ndef test_it(): pass\n",
     "tests/client/test_result.py": (
-        "import etcdpy, pytest\n"
-        "from etcdpy import moved\n"
+        f"{PUBLIC}from etcdpy import moved\n"
         "def test_limit(): assert moved.LIMIT == 5\n"
         "class TestResult:\n"
         "    @pytest.mark.parametrize('case', ['a.B c'])\n"
         "    def test_value(self, case): assert etcdpy.RESULT == 1\n"
     ),
-    "tests/tree/test_internal.py": "def test_internal(): assert False\n",
+    "tests/tree/test_internal.py": "import etcdpy.removed\ndef test_internal(): assert False\n",
 }
 VALUE_TEST = "tests/client/test_result.py::TestResult::test_value"
 
@@ -54,7 +57,7 @@ def release(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> str:
     git(tmp_path, "mv", "etcdpy/moved.py", "etcdpy/limits.py")
     git(tmp_path, "rm", "-q", "etcdpy/removed.py", "tests/client/test_result.py")
     commit(tmp_path)
-    Path("etcdpy/__init__.py").write_text("RESULT = 2\n")
+    Path("etcdpy/__init__.py").write_text(PACKAGE.format(2))
     Path("allowed").write_text("tests/client/test_removed.py | internal\n")
     return released
 
@@ -77,7 +80,7 @@ def test_a_commit_is_tested_without_the_changes_in_the_working_tree(release):
 def test_what_an_allowed_failure_leaves_open_fails_no_other_test(release, tmp_path):
     Path("pytest.ini").write_text("[pytest]\nfilterwarnings = error\n")
     Path("tests/client/test_leak.py").write_text(
-        "import gc, socket\n"
+        f"{PUBLIC}import gc, socket\n"
         "def test_allowed():\n"
         "    left_open = socket.socket()\n"
         "    assert False\n"
@@ -90,8 +93,79 @@ def test_what_an_allowed_failure_leaves_open_fails_no_other_test(release, tmp_pa
 
 
 def test_a_run_that_pytest_rejects_fails(release, capsys):
-    assert main(["--against", release, "--allowed=allowed", "tests/absent"]) == 1
-    assert "no tests ran\npytest did not finish" in capsys.readouterr().out
+    assert main(["--against", release, "--allowed=allowed", "tests/absent"]) == 2
+    assert "pytest cannot collect" in capsys.readouterr().err
+    assert main(["--against", release, "--allowed=allowed", "tests/tree"]) == 2
+    assert "none of these tests uses" in capsys.readouterr().err
+
+
+def test_only_tests_of_real_processes_and_the_public_api_are_selected(release, tmp_path, capsys):
+    files = {
+        "etcdpy/server/parts.py": "class Part: pass\n",
+        "tests/harness/process.py": "class Member: pass\n",
+        "tests/harness/releases.py": "def unpack_release(): pass\n",
+        "tests/kinds/test_kinds.py": (
+            "import subprocess, sys, etcdpy, pytest\n"
+            "from etcdpy.server.parts import Part\n"
+            "from tests.harness import process, releases\n"
+            "class Cluster:\n"
+            "    def start(self): return [process.Member() for _ in 'abc']\n"
+            "@pytest.fixture\n"
+            "def cluster(): return Cluster()\n"
+            "def test_member(cluster): Part()\n"
+            "def test_command(): subprocess.run([sys.executable, '-m', 'etcdpy'])\n"
+            "def test_client(): etcdpy.Client()\n"
+            "def test_other_program(): subprocess.run(['git', 'status'])\n"
+            "def test_client_of_parts(): etcdpy.Client(Part())\n"
+            "def test_earlier_release(cluster): releases.unpack_release()\n"
+            "@pytest.mark.soak\n"
+            "def test_campaign(cluster): pass\n"
+        ),
+        "tests/kinds/test_golden.py": (
+            f"{PUBLIC}@pytest.mark.soak\n"
+            "def test_recording(): pass\n"
+            "@pytest.mark.live\n"
+            "def test_real_etcd(): pass\n"
+        ),
+    }
+    for name, text in files.items():
+        Path(name).parent.mkdir(exist_ok=True)
+        Path(name).write_text(text)
+    git(tmp_path, "add", *files)
+    assert main(["--against", commit(tmp_path), "--allowed=allowed", "--list", "tests/kinds"]) == 0
+    selected = [test.partition("::")[2] for test in capsys.readouterr().out.split()]
+    assert selected == ["test_recording", "test_member", "test_command", "test_client"]
+
+
+def test_a_deleted_internal_name_fails_only_the_tests_that_use_it(release, tmp_path, capsys):
+    Path("etcdpy/limits.py").write_text("LIMIT = 5\nGONE = 6\n")
+    Path("tests/client/test_names.py").write_text(
+        f"{PUBLIC}from etcdpy.limits import GONE, LIMIT\n"
+        "def test_gone(): assert GONE\n"
+        "def test_kept(): assert LIMIT\n"
+    )
+    git(tmp_path, "add", "etcdpy", "tests")
+    options = ["--against", commit(tmp_path), "--allowed=allowed"]
+    Path("etcdpy/limits.py").write_text("LIMIT = 5\n")
+    assert main([*options, "tests/client/test_names.py"]) == 1
+    output = capsys.readouterr().out
+    assert "test_gone: NameError: name 'GONE'" in output
+    assert "1 passed, 1 failed" in output
+
+
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [
+        (
+            "from etcdpy.a import (\n    b,\n    c as d,\n)\ne()",
+            "from etcdpy.a import c as d\n\n\n\ne()",
+        ),
+        ("from etcdpy.a import b; from etcdpy.a import b as c", "pass; pass"),
+        ("from etcdpy.testing import b", "from etcdpy.testing import b"),
+    ],
+)
+def test_only_missing_internal_names_are_not_imported(before, after):
+    assert drop_imports(before, {"etcdpy.a b", "etcdpy.testing b"}) == after
 
 
 def test_a_terminated_run_leaves_no_process_and_no_files(release, tmp_path):
@@ -99,7 +173,7 @@ def test_a_terminated_run_leaves_no_process_and_no_files(release, tmp_path):
     temporary = tmp_path / "temporary"
     temporary.mkdir()
     Path("tests/client/test_waiting.py").write_text(
-        "import os, pathlib, time\n"
+        f"{PUBLIC}import os, pathlib, time\n"
         "def test_waiting(tmp_path):\n"
         f"    pathlib.Path({str(pid_path)!r}).write_text(str(os.getpid()))\n"
         "    time.sleep(600)\n"
@@ -199,7 +273,6 @@ def test_an_allowed_failure_may_cite_the_changelog(release, capsys, citation, er
     assert error in capsys.readouterr().err
 
 
-def test_the_selected_tests_exist_and_the_allowed_failures_are_among_them():
-    assert [path for path in PUBLIC_TESTS if not (ROOT / path).exists()] == []
-    allowed = read_allowed(ALLOWED, CHANGELOG)
-    assert [test for test in allowed if not test.startswith(PUBLIC_TESTS)] == []
+def test_the_allowed_failures_are_in_files_of_the_previous_release():
+    for path in {test.partition("::")[0] for test in read_allowed(ALLOWED, CHANGELOG)}:
+        assert read_released(PREVIOUS, path)

@@ -9,24 +9,12 @@ import tempfile
 from pathlib import Path
 
 from tests.harness.releases import PREVIOUS
-from tools.compatible.project import assemble
+from tools.compatible.project import PLUGIN, environment_of, replace_packages, unpack
 from tools.compatible.results import Results, find_problems, read_allowed, read_results
 
 ALLOWED = Path(__file__).with_name("allowed_failures.txt")
-#: The tests of what programs rely on. A release that lacks one of these paths runs the others.
-PUBLIC_TESTS = (
-    "tests/client",
-    "tests/testing",
-    "tests/cli",
-    "tests/conformance/test_golden.py",
-    "tests/conformance/v3/test_gateway.py",
-    "tests/style/test_curl_guide.py",
-    "tests/style/test_examples.py",
-    "tests/style/test_python_pages.py",
-    "tests/style/test_readme.py",
-    "tests/style/test_shell_blocks.py",
-)
-_MARKERS = "not soak and not acceptance and not live"
+_PYTEST = (sys.executable, "-m", "pytest", "-q", "-p", PLUGIN)
+_SELECTED = "selected.txt"
 #: pytest's exit statuses for a run that reached its end: passed, failed, and no tests.
 _FINISHED = (0, 1, 5)
 
@@ -40,18 +28,39 @@ def make_parser() -> argparse.ArgumentParser:
     add("--candidate", help="the commit under test (default: the working tree)")
     add("--allowed", type=Path, default=ALLOWED, help="the file that lists the allowed failures")
     add("--jobs", type=int, default=0, help="the number of tests that run in parallel")
+    add("--list", action="store_true", help="only print the selected tests")
     return parser
+
+
+def select_tests(project: Path, tests: list[str]) -> list[str]:
+    """Return the IDs of the tests to run, while `project` still has the release's packages.
+
+    Raises: ValueError if pytest cannot collect them.
+    """
+    command = [*_PYTEST, "--collect-only", "-q", "--assert=plain", f"--list-to={_SELECTED}", *tests]
+    done = subprocess.run(
+        command,
+        cwd=project,
+        env=environment_of(project),
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    if done.returncode not in _FINISHED:
+        raise ValueError(f"{done.stdout}{done.stderr}pytest cannot collect the release's tests")
+    selected = (project / _SELECTED).read_text().splitlines()
+    if not selected:
+        raise ValueError("none of these tests uses a real process or the public Python API")
+    return selected
 
 
 def run_tests(project: Path, tests: list[str], job_count: int) -> tuple[int, Results]:
     """Run pytest in `project`, and return its exit status and its results."""
-    # PYTHONPATH makes every process that a test starts prefer the copy to the installed package.
-    environment = {k: v for k, v in os.environ.items() if not k.startswith(("PYTHON", "PYTEST"))}
-    environment["PYTHONPATH"] = str(project)
+    environment = environment_of(project)
     report = project / "report.xml"
     # Not in the project, whose path may be too long for a unix socket.
     with tempfile.TemporaryDirectory() as temporary:
-        command = [sys.executable, "-m", "pytest", "-q", "-rs", "--tb=short", "-m", _MARKERS]
+        command = [*_PYTEST, "-rs", "--tb=short", f"--select-from={_SELECTED}"]
         command += [f"-n{job_count}", "--dist=worksteal", "--continue-on-collection-errors"]
         command += [f"--basetemp={temporary}", f"--junitxml={report}", "-ojunit_family=xunit1"]
         # An allowed failure can leave a socket open, for which pytest would blame a later test.
@@ -79,12 +88,19 @@ def main(arguments: list[str] | None = None) -> int:
         project = Path(directory)
         try:
             allowed = read_allowed(options.allowed, root / "CHANGELOG.md")
-            assemble(root, options.against, options.candidate, project)
+            unpack(root, options.against, project)
+            selected = select_tests(project, options.tests)
+            if options.list:
+                print(*selected, sep="\n")
+                return 0
+            replace_packages(root, options.against, options.candidate, project)
         except (OSError, ValueError, subprocess.CalledProcessError) as error:
             print(error, file=sys.stderr)
             return 2
-        tests = options.tests or [path for path in PUBLIC_TESTS if (project / path).exists()]
-        status, results = run_tests(project, tests, options.jobs)
+        # A file without a selected test may fail to import, so pytest must not see it.
+        files = sorted({test.partition("::")[0] for test in selected})
+        names_tests = any("::" in test for test in options.tests)
+        status, results = run_tests(project, options.tests if names_tests else files, options.jobs)
     has_finished = status in _FINISHED
     problems = find_problems(results, allowed, is_complete=has_finished and not options.tests)
     if not has_finished:
