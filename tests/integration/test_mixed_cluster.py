@@ -16,8 +16,8 @@ from tests.harness.healing import (
 )
 from tests.harness.process import ROOT, wait_until
 from tests.harness.releases import PREVIOUS, unpack_release
+from tests.server.healing.diverging import diverge, is_refusing, make_cluster, swap
 from tests.server.healing.states import FEW_ENTRIES, set_v2, v2_values
-from tests.server.healing.test_diverged_members import diverge, is_refusing, make_cluster, swap
 
 pytestmark = pytest.mark.parametrize("majority", ["this", "previous"])
 

@@ -46,7 +46,7 @@ OTHER_FLAGS = {
     "inodes",  # of du
     *("seed", "quick", "tests", "tier"),  # of `make mutants`
     "stall-members",  # of `make test`
-    *("against", "allowed", "candidate"),  # of `make compatible`
+    *("against", "allowed", "candidate", "list"),  # of `make compatible`
     *("patch", "prepare", "table"),  # of `make qualify`
     *("build", "for", "from-literal", "replicas", "rm", "wait"),  # kubectl and docker compose
     *("from-file", "ignore-not-found"),  # of kubectl

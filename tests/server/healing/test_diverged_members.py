@@ -13,29 +13,19 @@ from tests.cli.salvage.checking import Contents, salvage
 from tests.harness.auth_requests import basic, http
 from tests.harness.deadlines import DEADLINE_S
 from tests.harness.forged_log import forge_log_value
-from tests.harness.healing import KEYS, HealingCluster, keys_of, write_keys
+from tests.harness.healing import KEYS, keys_of, write_keys
 from tests.harness.metrics import metrics
 from tests.harness.process import ROOT, wait_until
 from tests.harness.releases import PREVIOUS, unpack_release
 from tests.integration.upgrades import await_format
+from tests.server.healing.diverging import CHECKS, diverge, is_refusing, make_cluster, swap
 from tests.server.healing.states import (
     FEW_ENTRIES,
     assert_equal_states,
     damage_snapshots,
-    forge_snapshot,
     set_v2,
     v2_values,
 )
-
-CHECKS = "etcdpy.server.healing.consistency."
-
-
-def make_cluster(path, *options, count=3):
-    """Return a cluster that compares often, and that waits for a slow member's report."""
-    cluster = HealingCluster(path, count, *options, steady=False)
-    for member in cluster.members:
-        member.constants |= {CHECKS + "INTERVAL_S": 0.1, CHECKS + "UNDECIDED_S": DEADLINE_S}
-    return cluster
 
 
 def is_logged(cluster, text):
@@ -53,31 +43,10 @@ def alarms_of(member):
         return [f"{alarm.member_id:x}" for alarm in client.maintenance.alarms()]
 
 
-def is_refusing(member):
-    return b"it serves no keys" in member.request("GET", "/readyz/linearizable_read").body
-
-
 def catch_up(member):
     """Wait until the member has applied all writes, without a key request."""
     with Client(member.client_url, timeout=DEADLINE_S) as client:
         client.maintenance.alarms()
-
-
-def diverge(cluster, member, key):
-    """Give `member` another v2 value, and make a write depend on it."""
-    set_v2(member, key, "<right>")
-    saved_count = member.log_text().count("saved snapshot")
-    while member.log_text().count("saved snapshot") < saved_count + 2:
-        write_keys(member, KEYS[:5])
-    member.stop()
-    forge_snapshot(member, b"<right>", b"<wrong>")
-    cluster.restart()
-    assert v2_values(member)[key] == "<wrong>"
-
-
-def swap(cluster, key):
-    path = f"/v2/keys{key}?prevValue=%3Cright%3E&value=swapped"
-    cluster.request_any("PUT", path, also=(404, 412))
 
 
 def refresh(cluster, key):

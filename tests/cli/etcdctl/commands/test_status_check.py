@@ -214,7 +214,7 @@ def test_different_flags_and_a_wrong_clock_are_named(tmp_path):
         expect(cluster.members, "OK")
 
 
-def test_v3_authentication_alone_is_no_problem_and_old_cron_lines_still_pass(single):
+def test_v3_authentication_alone_is_no_problem_and_cannot_be_accepted(single):
     single.start()
     root = ["--user=root:secret"]
     for path, body in {
