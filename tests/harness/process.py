@@ -191,7 +191,7 @@ class Member:
     def environment(self) -> dict[str, str]:
         """Return the process's environment, with `sources` and without etcd's variables."""
         environment = {k: v for k, v in os.environ.items() if not k.startswith("ETCD")}
-        if self.kind is Kind.ETCDPY and (value := os.environ.get("ETCDPY_PEER_WEBSOCKET")):
+        if self.kind is Kind.ETCDPY and (value := os.environ.get("ETCDPY_TEST_WEBSOCKET")):
             environment["ETCD_PEER_WEBSOCKET"] = value
         path = environment.get("PYTHONPATH")
         sources = str(self.sources)

@@ -117,7 +117,7 @@ def _run(name: str, is_traced: bool) -> Result:
 
     def main() -> int:
         if name.isdigit():
-            os.environ.setdefault("ETCDPY_PEER_WEBSOCKET", "false" if seed % 5 == 4 else "")
+            os.environ.setdefault("ETCDPY_TEST_WEBSOCKET", "false" if seed % 5 == 4 else "")
             scenario = _find_kind(seed).run_seed(seed)
         elif name.startswith("failover-"):
             scenario = failovers.run_seed(int(name.removeprefix("failover-")))

@@ -59,7 +59,7 @@ class World:
         self._names = (f"m{number}" for number in count(1))
         #: What `configure` gives to every machine.
         self.shared_flags = {"join_token_file": TOKEN_FILE} if mode is Mode.JOIN else {}
-        self.shared_flags["peer_websocket"] = os.environ.get("ETCDPY_PEER_WEBSOCKET", "")
+        self.shared_flags["peer_websocket"] = os.environ.get("ETCDPY_TEST_WEBSOCKET", "")
         Path(TOKEN_FILE).write_text("0123456789abcdef" * 4)
         for _ in range(size):
             self.add_node()
