@@ -327,7 +327,7 @@ class _BuildWithManual(build_py):
         if self.editable_mode or not Path("docs").is_dir():
             return
         package = Path(self.build_lib, "etcdpy")
-        ignored = shutil.ignore_patterns("*.py", "__pycache__")
+        ignored = shutil.ignore_patterns("*.py", "__pycache__", "internals")
         for folder in ("docs", "examples/curl"):
             shutil.rmtree(package / folder, ignore_errors=True)  # of an earlier build
             shutil.copytree(folder, package / folder, ignore=ignored)

@@ -30,7 +30,7 @@ _OUTSIDE = "repository/"
 _LINK = re.compile(r"(?<=\]\()(?![a-z]+:)[^)#\s]+")
 #: How the search ranks a page, by the first prefix that matches. Users come before contributors.
 _SEARCH: dict[str, dict[str, object]] = {
-    "internals/spec/": {"exclude": True},
+    f"{_OUTSIDE}tests/": {"exclude": True},
     "reference/performance/": {"exclude": True},
     "internals/": {"boost": 0.2},
     _OUTSIDE: {"boost": 0.2},

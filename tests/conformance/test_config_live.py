@@ -37,7 +37,7 @@ from tests.harness.process import (
 from tests.harness.reference import Trait, as_plain, comparable, lacks
 from tests.server.settings.etcd_files import ETCD_SAMPLE
 
-SPEC = ROOT / "docs/internals/spec" / "v2" / "config.md"
+SPEC = ROOT / "tests/conformance/spec" / "v2" / "config.md"
 #: Flags that only etcdpy has.
 OWN = {
     "audit-log-max-backups",

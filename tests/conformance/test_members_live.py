@@ -347,7 +347,7 @@ PIECES = (
 BODIES_PER_SEED = 400
 #: No member can advertise such a URL; see docs/reference/differences.md.
 SOCKET_REFUSED = re.compile(r'(host:port\\"|contain a path): unixs?:')
-#: Its wording differs; see docs/internals/reasons.md.
+#: Its wording differs; see tests/conformance/reasons.md.
 SYNTAX_ERROR = re.compile(r'(?<={"message":")(invalid JSON: |invalid character |unexpected end).*')
 
 

@@ -62,5 +62,14 @@ def read_released(commit: str, path: str) -> bytes:
         pytest.skip(f"{path} of {commit} is not available: {error}")
 
 
+def list_released(commit: str) -> list[str]:
+    """Return the paths of a commit's files. Where there is no history, the test is skipped."""
+    try:
+        listing = _git("-C", str(ROOT), "ls-tree", "-r", "--full-tree", "--name-only", commit)
+    except (OSError, subprocess.CalledProcessError) as error:
+        pytest.skip(f"the files of {commit} are not available: {error}")
+    return listing.decode().splitlines()
+
+
 def _git(*words: str) -> bytes:
     return subprocess.run(["git", *words], check=True, capture_output=True).stdout

@@ -20,7 +20,7 @@ from tests.conformance import differences
 from tests.style.files import ROOT, name_of, prose_files, text_files
 
 CONFIGURATION = ROOT / "docs/reference/configuration.md"
-RARE_DIFFERENCES = ROOT / "docs/internals/reasons.md"
+RARE_DIFFERENCES = ROOT / "tests/conformance/reasons.md"
 
 #: Directories that exist only on one person's machine.
 _PERSONAL = re.compile(r"(?<![\w.:/-])/(?:home|root|work|Users)/\w")

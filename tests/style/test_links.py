@@ -16,7 +16,12 @@ _REFERENCE = re.compile(r"(?:\bdocs|{MANUAL})/([\w/-]+\.md)(?:#([\w-]+))?")
 _LINK = re.compile(r"\]\(((?:[\w./-]+\.md)?)(?:#([\w-]+))?\)")
 _CODE_BLOCK = re.compile(r"^ *```.*?^ *```", re.MULTILINE | re.DOTALL)
 _HEADING = re.compile(r"^#+ (.+)$", re.MULTILINE)
-_PAGES = [*prose_files(), ROOT / "CHANGELOG.md", *sorted((ROOT / "deploy").rglob("*.md"))]
+_PAGES = [
+    *prose_files(),
+    ROOT / "CHANGELOG.md",
+    *sorted((ROOT / "deploy").rglob("*.md")),
+    *sorted((ROOT / "tests/conformance").rglob("*.md")),
+]
 
 
 def _read_prose(page: Path) -> str:

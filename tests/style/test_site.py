@@ -106,4 +106,4 @@ def test_the_search_finds_a_recipe_first_and_no_specification(pages, site: str) 
     links = page.locator(".md-search-result__link")
     assert "guides/curl.html" in links.first.get_attribute("href")
     index = page.request.get(f"{site}/search/search_index.json").json()
-    assert [row for row in index["docs"] if row["location"].startswith("internals/spec/")] == []
+    assert [row for row in index["docs"] if row["location"].count("conformance/spec/")] == []

@@ -6,6 +6,7 @@ from tests.style.files import CODE, ROOT, name_of, python_files
 
 #: A page and, optionally, a section number. A citation may continue on the next line.
 _CITED = re.compile(r"spec/((?:v2/|v3/)?[A-Za-z0-9.-]+\.md)(?:,?[\s#]+sections? (\d+))?")
+_FOLDERS = (".", "docs/internals", "tests/conformance")
 _SOURCE = re.compile(r"\bSource: (.*)")
 _PAGE = re.compile(r"(?<![\w:/.-])[\w./-]+\.md\b")
 #: References outside the project: standards, the Raft papers, manual pages and other programs.
@@ -22,7 +23,7 @@ def test_cited_pages_and_sections_exist() -> None:
     }
     assert cited
     for page, section, name in sorted(cited):
-        source = ROOT / "docs/internals/spec" / page
+        source = ROOT / "tests/conformance/spec" / page
         assert source.is_file(), f"{name} names {page}"
         if section:
             heading = re.compile(rf"^## {section}\b", re.MULTILINE)
@@ -35,8 +36,7 @@ def test_every_source_line_names_an_existing_page_or_an_external_reference() -> 
         for source in _SOURCE.findall(path.read_text()):
             pages = _PAGE.findall(source)
             exist = all(
-                (ROOT / page).is_file() or (ROOT / "docs/internals" / page).is_file()
-                for page in pages
+                any((ROOT / folder / page).is_file() for folder in _FOLDERS) for page in pages
             )
             if not exist or not (pages or _EXTERNAL.search(source)):
                 unresolved.append(f"{name_of(path)}: {source}")

@@ -219,7 +219,7 @@ def test_large_unread_responses_take_little_memory(tmp_path: Path) -> None:
 
 
 def test_each_lesson_names_tests_that_exist() -> None:
-    page = (ROOT / "docs/internals/spec" / "v3" / "lessons.md").read_text()
+    page = (ROOT / "tests/conformance/spec" / "v3" / "lessons.md").read_text()
     rows = dict(re.findall(r"^\| (\d+) \| (.*)", page, re.MULTILINE))
     assert list(rows) == re.findall(r"^(\d+)\. ", page, re.MULTILINE)
     sources = "".join(path.read_text() for path in (ROOT / "tests").rglob("*.py"))
