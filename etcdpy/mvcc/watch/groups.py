@@ -49,7 +49,7 @@ class WatcherGroup:
     __slots__ = (
         "events",
         "interval",
-        "is_ordered",
+        "needs_ordering",
         "next",
         "options",
         "revisions",
@@ -62,7 +62,7 @@ class WatcherGroup:
         self.interval = interval
         self.options = options
         self.watchers: dict[Watcher, None] = {}  # an ordered set; the first stays the first
-        self.is_ordered = True
+        self.needs_ordering = False
         self.reset(since)
 
     def add(self, watcher: Watcher) -> None:
@@ -70,7 +70,7 @@ class WatcherGroup:
         self.watchers[watcher] = None
         # Two watchers are always neighbours, and a group that is too large is left as it is.
         count = len(self.watchers)
-        self.is_ordered = count <= 2 or count > ORDERED_WATCHERS_MAX
+        self.needs_ordering = 2 < count <= ORDERED_WATCHERS_MAX
         watcher.group = self
         watcher.interval = self.interval  # sharing the object saves a quarter of a watcher's memory
 
@@ -82,7 +82,7 @@ class WatcherGroup:
         self.watchers = {
             watcher: None for neighbours in by_connection.values() for watcher in neighbours
         }
-        self.is_ordered = True
+        self.needs_ordering = False
 
     def reset(self, since: int) -> None:
         """Discard the collected events and start again at revision `since`."""

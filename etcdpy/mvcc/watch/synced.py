@@ -115,7 +115,7 @@ class SyncedWatchers:
             if batch is not None and batch.size_bytes + group.size_bytes <= MERGED_BYTES_MAX:
                 batch.extend(group.events, group.size_bytes, revision)
             else:
-                if not group.is_ordered:
+                if group.needs_ordering:
                     group.order_by_connection()
                 group.since = revision
                 group.next = revision + 1

@@ -4,8 +4,8 @@ import logging
 import ssl
 import time
 from collections.abc import Iterator
-from contextlib import suppress
 from functools import partial
+from typing import NamedTuple
 
 from etcdpy.base.go.urls import TLS_SCHEMES, parse_listen_url
 from etcdpy.base.manual import MANUAL
@@ -30,6 +30,14 @@ _REPLACE = f"replace the CA, with all steps of {MANUAL}/runbooks/certificates.md
 _RENEW = f"renew it, as with 'etcdpy init FOLDER --renew'; see {MANUAL}/runbooks/certificates.md"
 
 
+class _Loaded(NamedTuple):
+    """What was found in the files from which a TLS context was made."""
+
+    context: ssl.SSLContext
+    expiries: dict[str, float]  # Unix times, by path
+    has_lost_own_ca: bool
+
+
 class CertificateMonitor:
     """The expiry times of the files that the next handshake would use."""
 
@@ -45,22 +53,21 @@ class CertificateMonitor:
             tls for tls in peers if tls and has_peer_tls and not tls.settings.is_self_signed
         ]
         self._all = [*self._peers, clients] if clients else self._peers
-        self._known: dict[ServerTls | ClientTls, tuple[ssl.SSLContext, dict[str, float]]] = {}
+        self._loaded: dict[ServerTls | ClientTls, _Loaded] = {}
         # A member may trust its peers but not its own certificate. That is a problem only if it
         # did trust that certificate at its start.
         self._trusted = {tls for tls in self._peers if _trusts_itself(tls)}
-        self._distrusted: dict[ServerTls | ClientTls, bool] = {}
         self._logged: list[str] = []
         paths = filter(None, (tls.settings.crl_file for tls in self._all))
         self._crls = {path: ReloadingValue([path], partial(_check_crl, path)) for path in paths}
 
     def expiries(self) -> dict[str, float]:
         """Return the Unix time at which each file expires."""
-        return self._read(self._all)
+        return self._find_earliest(self._all)
 
     def describe_peer_expiry(self) -> str:
         """Return which file for peer connections has expired and when, or ""."""
-        descriptions = _describe_expired(self._read(self._peers))
+        descriptions = _describe_expired(self._find_earliest(self._peers))
         return descriptions[0] if descriptions else ""
 
     def find_problems(self, name: str) -> Iterator[Problem]:
@@ -77,10 +84,11 @@ class CertificateMonitor:
                 severity = CRITICAL if left_s < CRITICAL_S else WARNING
                 yield Problem(Name.CERTIFICATE, cause, remedy, severity)
         for tls in self._all:
+            loaded = self._reload(tls)
             if tls.error:
                 cause = f"{name} cannot load its certificates, and would not restart: {tls.error}"
                 yield Problem(Name.CERTIFICATE, cause, REPAIR_CERTIFICATES)
-            elif self._distrusted.get(tls):
+            elif loaded is not None and loaded.has_lost_own_ca:
                 cause = f"{tls.settings.trusted_ca_file} of {name} lacks the CA of its certificate"
                 yield Problem(Name.CERTIFICATE, cause, REPAIR_CERTIFICATES)
         for path, crl in self._crls.items():
@@ -97,22 +105,27 @@ class CertificateMonitor:
             if text not in before:
                 log.error("%s; %s", text, REPAIR_CERTIFICATES)
 
-    def _read(self, users: list[ServerTls | ClientTls]) -> dict[str, float]:
+    def _find_earliest(self, users: list[ServerTls | ClientTls]) -> dict[str, float]:
         earliest: dict[str, float] = {}
         for tls in users:
-            with suppress(TlsError):
-                # Files that cannot be loaded give no new context, and the former dates still hold.
-                context = tls.context()
-                settings = tls.settings
-                known_context, _ = self._known.get(tls, (None, None))
-                if known_context is not context:
-                    expiries = read_expiries(settings.cert_file, settings.trusted_ca_file)
-                    self._known[tls] = context, expiries
-                    self._distrusted[tls] = tls in self._trusted and not _trusts_itself(tls)
-                _, expiries = self._known[tls]
-                for path, expiry_s in expiries.items():
+            if (loaded := self._reload(tls)) is not None:
+                for path, expiry_s in loaded.expiries.items():
                     earliest[path] = min(expiry_s, earliest.get(path, expiry_s))
         return earliest
+
+    def _reload(self, tls: ServerTls | ClientTls) -> _Loaded | None:
+        """Examine the files again if they have changed, and return what is known about them."""
+        try:
+            # Files that cannot be loaded give no new context, and the former dates still hold.
+            context = tls.context()
+            known = self._loaded.get(tls)
+            if known is None or known.context is not context:
+                expiries = read_expiries(tls.settings.cert_file, tls.settings.trusted_ca_file)
+                has_lost_own_ca = tls in self._trusted and not _trusts_itself(tls)
+                self._loaded[tls] = _Loaded(context, expiries, has_lost_own_ca)
+        except TlsError:
+            return None
+        return self._loaded[tls]
 
 
 def _check_crl(path: str) -> None:

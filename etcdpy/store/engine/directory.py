@@ -8,7 +8,7 @@ forget to release its files, and no file can be removed while it is in use.
 import errno
 import os
 from collections import Counter
-from contextlib import suppress
+from contextlib import AbstractContextManager, nullcontext, suppress
 from os.path import join
 from threading import Lock
 from typing import NamedTuple
@@ -124,6 +124,10 @@ class VersionDirectory:
         """Return the object that keeps a file on disk."""
         with self._lock:
             return self._holds.setdefault(number, Hold(number))
+
+    def keeping(self, number: int) -> AbstractContextManager[Hold]:
+        """Keep a file on disk for a `with` block. After it, `remove_unused` may delete the file."""
+        return nullcontext(self.hold(number))
 
     def hold_name(self, name: str) -> Hold:
         """Like `hold`, given the name of either part of the file."""
