@@ -9,7 +9,7 @@ Each line imports only from the lines below it, and `member` connects the parts.
     monitoring, router          health, metrics and the activity report; HTTP requests to handlers
     backup, v2, v3              continuous backup; the two APIs
     replica                     one member's log, state machines and snapshots
-    bootstrap                   start-up
+    access, bootstrap           who may do what, in both APIs; start-up
     discovery                   finding the initial members
     audit, credentials, engine  the audit log; passwords and tokens; the storage engine's jobs
     settings                    flags, environment variables and the configuration file

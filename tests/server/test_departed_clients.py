@@ -18,7 +18,7 @@ from etcdpy.http.http2 import frames
 from etcdpy.http.messages.body_buffer import BUFFERED_BYTES_MAX
 from etcdpy.http.overload.large_requests import LargeRequests
 from etcdpy.http.sockets.protocol_detection import HELD_BYTES_MAX
-from etcdpy.server.v2.auth.rules import FULL_GRANT
+from etcdpy.server.access.v2.rules import FULL_GRANT
 from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import wait_until
 from tests.harness.raw_http import connect, get_key, put, read_all, read_response, request
@@ -131,7 +131,7 @@ def test_a_write_that_has_waited_for_memory_is_dropped():
 def test_a_write_whose_password_check_takes_long_is_dropped(monkeypatch, has_left):
     with ServerThread() as server:
         checked = server.call(asyncio.Event)
-        authorizer = server.backend.authorizer
+        authorizer = server.backend.access.v2
         monkeypatch.setattr(authorizer.store, "is_enabled", lambda: True)
 
         async def check():

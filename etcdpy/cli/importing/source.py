@@ -13,9 +13,9 @@ from etcdpy.cli.importing.errors import SourceError, reading
 from etcdpy.cli.importing.releases import V3_6
 from etcdpy.cli.importing.wal import EtcdLog
 from etcdpy.mvcc.store import Store
+from etcdpy.server.access.v2.store import ENABLED_KEY, USERS
 from etcdpy.server.restore.snapshot_file_v2 import read_v2
 from etcdpy.server.restore.snapshot_file_v3 import check_digest, last_revision
-from etcdpy.server.v2.auth.store import ENABLED_KEY, USERS
 from etcdpy.tree.frozen_rows import has_v2_data
 from etcdpy.tree.tree import Tree
 

@@ -13,8 +13,8 @@ from etcdpy.cluster.apply.entries import HEADER_BYTES, machine_of
 from etcdpy.consensus.messages import Entry
 from etcdpy.mvcc.machine import NUMBER as KEYS
 from etcdpy.mvcc.store import Store
+from etcdpy.server.access.v2.store import AUTH_ROOT, ENABLED_KEY
 from etcdpy.server.engine.replay import Replayer
-from etcdpy.server.v2.auth.store import AUTH_ROOT, ENABLED_KEY
 from etcdpy.store.snapshots.directory import SnapshotInfo
 from etcdpy.tree import snapshot_content as rows
 from etcdpy.tree.command import Command, CommandKind, decode

@@ -7,8 +7,8 @@ from etcdpy.http.exchange import Exchange
 from etcdpy.http.grpc.methods import RpcError
 from etcdpy.http.messages import wire
 from etcdpy.http.messages.wire import Response
+from etcdpy.server.access.viewer import Credentials
 from etcdpy.server.console.failures import failure_of
-from etcdpy.server.monitoring.report.access import Credentials
 from etcdpy.server.monitoring.report.query import Query
 from etcdpy.server.monitoring.report.reporter import Reporter
 

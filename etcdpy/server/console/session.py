@@ -8,20 +8,20 @@ import json
 from etcdpy.base.versions import __version__
 from etcdpy.http.messages import wire
 from etcdpy.http.messages.wire import Response
+from etcdpy.server.access.policy import Policy
 from etcdpy.server.settings.config import Config
-from etcdpy.server.v2.auth.access import Authorizer
 
 
 def describe_session(
-    config: Config, authorizer: Authorizer, certificate_names: tuple[str, ...]
+    config: Config, policy: Policy, certificate_names: tuple[str, ...]
 ) -> Response:
     """Return the session document for a client with these certificate names."""
-    v3 = authorizer.v3_root
+    has_v2_auth, has_v3_auth = policy.mode()
     document = {
         "name": config.name,
         "version": __version__,
-        "v2": {"is_served": config.enable_v2, "has_auth": authorizer.store.peek_enabled()},
-        "v3": {"has_auth": v3 is not None and v3.is_enabled()},
+        "v2": {"is_served": config.enable_v2, "has_auth": has_v2_auth},
+        "v3": {"has_auth": has_v3_auth},
         "certificate_name": certificate_names[0] if certificate_names else None,
         "is_play": False,
         "is_read_only": config.console_read_only,

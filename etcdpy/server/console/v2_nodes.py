@@ -13,7 +13,7 @@ from itertools import islice
 from typing import Any, Final
 
 from etcdpy.base.loops import sleep
-from etcdpy.server.v2.auth.rules import Patterns
+from etcdpy.server.access.v2.rules import Patterns
 from etcdpy.tree.event import EXPIRE, REMOVALS, Event, NodeView
 from etcdpy.tree.node import Node, view, walk
 from etcdpy.tree.paths import KEYS_ROOT

@@ -21,6 +21,24 @@ class Waiter(Protocol):
         """Receive the error that made the operation fail."""
 
 
+class PasswordChecks(Protocol):
+    """Hashes and checks passwords outside the event loop; see `PasswordService`."""
+
+    def hash(self, password: str, waiter: Waiter, /) -> None:
+        """Hash a new password, and pass the hash to `waiter` as a string."""
+
+    def check(
+        self,
+        hashed: bytes,
+        password: str,
+        waiter: Waiter,
+        name: bytes,
+        requester: Requester | None,
+        /,
+    ) -> None:
+        """Check a password against a user's hash, and pass `waiter` whether it matches."""
+
+
 class PasswordService:
     """Hashes and checks passwords for the services of one member, outside its event loop.
 

@@ -6,11 +6,10 @@ from etcdpy.base.problems import Name, Problem
 from etcdpy.http.grpc.calls import Call
 from etcdpy.http.grpc.methods import Method
 from etcdpy.pb.messages.api_status import ApiStatusResponse
+from etcdpy.server.access.policy import OPEN
+from etcdpy.server.access.v2.store import USERS
 from etcdpy.server.settings.config import Config
-from etcdpy.server.v2.auth.store import USERS
 from etcdpy.server.v2.backend import Backend
-from etcdpy.server.v3.auth.root_check import RootCheck
-from etcdpy.server.v3.backend import Backend as V3Backend
 
 
 class ApiStatus(Method):
@@ -19,9 +18,8 @@ class ApiStatus(Method):
     The request is empty. The response is `ApiStatusResponse` of `pb/api_status.proto`.
     """
 
-    def __init__(self, v2: Backend, v3: V3Backend, config: Config) -> None:
+    def __init__(self, v2: Backend, config: Config) -> None:
         self._v2 = v2
-        self._v3 = RootCheck(v3)
         self._serves_v2 = config.enable_v2
         self._wants_auth = config.has_root_password
         self._password_source = config.root_password_source
@@ -30,10 +28,11 @@ class ApiStatus(Method):
         """Respond with the current state."""
         tree = self._v2.tree
         users = tree.find_node(USERS)
+        has_v2_auth, has_v3_auth = self._v2.access.policy.mode()
         status = ApiStatusResponse(
             serves_v2=self._serves_v2,
-            has_v2_auth=self._v2.authorizer.store.peek_enabled(),
-            has_v3_auth=self._v3.is_enabled(),
+            has_v2_auth=has_v2_auth,
+            has_v3_auth=has_v3_auth,
             has_v2_keys=tree.usage.keys > 0,
             has_v2_users=users is not None and bool(users.children),
         )
@@ -41,8 +40,7 @@ class ApiStatus(Method):
 
     def find_problems(self) -> Iterator[Problem]:
         """Yield a problem if both APIs are open although root has a configured password."""
-        has_auth = self._v3.is_enabled() or self._v2.authorizer.store.peek_enabled()
-        if self._wants_auth and not has_auth:
+        if self._wants_auth and self._v2.access.policy.mode() == OPEN:
             cause = (
                 f"authentication has been disabled in both APIs, despite {self._password_source}"
             )

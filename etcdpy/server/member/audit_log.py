@@ -11,11 +11,13 @@ from etcdpy.http.grpc.calls import Call
 from etcdpy.http.messages.wire import Caller
 from etcdpy.mvcc.lease.requests import LeaseRevoke
 from etcdpy.mvcc.results import Result
+from etcdpy.server.access.checks import Access, v2_caller, v3_caller
+from etcdpy.server.access.policy import OPEN, V2_KEYS, V2_ROLES, V2_ROOT, V3_CALLS, V3_ROOT
+from etcdpy.server.access.v2.authorizer import read_basic
 from etcdpy.server.audit import fields
 from etcdpy.server.audit.failures import explain_failure
 from etcdpy.server.audit.file import AuditFile, open_private
 from etcdpy.server.audit.log import AuditLog
-from etcdpy.server.member.cross_api_auth import v2_caller
 from etcdpy.server.member.log_rotation import Rotator
 from etcdpy.server.member.servers import Servers
 from etcdpy.server.replica.replica import Replica
@@ -23,8 +25,6 @@ from etcdpy.server.settings.config import Config
 from etcdpy.server.settings.flags.rotation import LogRotation
 from etcdpy.server.v2.audit.keys import KeysAudit
 from etcdpy.server.v2.audit.routes import Identities, RouteAudit
-from etcdpy.server.v2.auth.access import read_basic
-from etcdpy.server.v2.auth.store import USERS, path_of
 from etcdpy.server.v2.member_backend import V2Backend
 from etcdpy.server.v3.audit.calls import CallAudit
 from etcdpy.server.v3.audit.proposals import ProposalAudit
@@ -64,11 +64,11 @@ def attach_audit(
     lessor: Lessor,
 ) -> None:
     """Record a member's requests and expiries in `log`."""
-    users = _Users(v2, v3)
+    users = _Users(v2.access)
     keys = servers.clients.keys_audit = KeysAudit(log, users.of_keys_request)
     routes = RouteAudit(log, Identities(users.of_exchange, users.is_v2_user, users.has_auth))
     servers.clients.on_response = log.guard(routes.record)
-    v2.authorizer.on_wrong_password = log.guard(routes.record_wrong_password)
+    v2.access.v2.on_wrong_password = log.guard(routes.record_wrong_password)
     proposals = v3.audit = ProposalAudit(log, replica.kv_machine, users.of_call)
     calls = CallAudit(log, v3, users.of_call)
     assert servers.clients.grpc is not None
@@ -88,45 +88,37 @@ def _record_action(log: AuditLog, action: Action, member_id: int, detail: str) -
 class _Users:
     """Finds the user whose credentials a request carries, without checking a password."""
 
-    def __init__(self, v2: V2Backend, v3: V3Backend) -> None:
-        self._v2 = v2
-        self._v3 = v3
+    def __init__(self, access: Access) -> None:
+        self._policy = access.policy
+        self._v2 = access.v2
+        self._v3 = access.v3
 
     def has_auth(self) -> bool:
-        return self._v2.authorizer.store.peek_enabled() or self._has_v3_auth()
+        return self._policy.mode() != OPEN
 
     def is_v2_user(self, name: bytes) -> bool:
-        path = path_of(USERS, name.decode("utf-8", "surrogateescape"))
-        return path is not None and self._v2.tree.find_node(path) is not None
+        return self._v2.store.peek_user(name.decode("utf-8", "surrogateescape")) is not None
 
     def of_keys_request(self, exchange: Exchange, is_admitted: bool) -> bytes:
-        if self._v2.authorizer.store.peek_enabled():
+        rule = V2_KEYS[self._policy.mode()]
+        if rule is V2_ROLES:
             return self._find_v2(exchange.caller)
-        return self.of_exchange(exchange, is_admitted) if self._has_v3_auth() else b""
+        return self.of_exchange(exchange, is_admitted) if rule is V3_ROOT else b""
 
     def of_exchange(self, exchange: Exchange, is_admitted: bool) -> bytes:
         """Return the v2 user, or else the v3 user, who may administer v2 while it has no auth."""
         caller = exchange.caller
-        credentials = read_basic(caller.authorization)
-        if credentials is not None and is_admitted and not self._find_v2(caller):
-            name = credentials.name.encode("utf-8", "surrogateescape")
-            if self._has_v3_auth() and name in self._v3.kv_machine.store.users.by_name:
-                return name  # the route has checked the password, and v3 does not cache that
-        token = caller.authorization.removeprefix(b"Bearer ") or None
-        return self._find_v2(caller) or self._find_v3(token, caller.certificate_names)
+        return self._find_v2(caller) or self._find_v3(caller, is_admitted=is_admitted)
 
     def of_call(self, call: Call) -> bytes:
         """Return the v3 user, or else the v2 user, who may administer v3 while it has no auth."""
-        if self._has_v3_auth():
-            return self._find_v3(call.head.token, call.certificate_names)
-        return self._find_v2(v2_caller(call)) if self.has_auth() else b""
-
-    def _has_v3_auth(self) -> bool:
-        return self._v3.kv_machine.store.users.is_enabled
+        if V3_CALLS[self._policy.mode()] is V2_ROOT:
+            return self._find_v2(v2_caller(call))
+        return self._find_v3(v3_caller(call), is_admitted=False)
 
     def _find_v2(self, caller: Caller) -> bytes:
         if caller.authorization:
-            known = self._v2.authorizer.credential_cache.peek(caller.authorization)
+            known = self._v2.credential_cache.peek(caller.authorization)
             return b"" if known is None else known.name.encode("utf-8", "surrogateescape")
         for certificate_name in caller.certificate_names:
             name = certificate_name.encode()
@@ -134,13 +126,17 @@ class _Users:
                 return name
         return b""
 
-    def _find_v3(self, token: bytes | None, certificate_names: tuple[str, ...]) -> bytes:
-        if not self._has_v3_auth():
+    def _find_v3(self, caller: Caller, *, is_admitted: bool) -> bytes:
+        """A password counts only if the request was admitted, which shows that it is correct."""
+        users = self._v3.users
+        if not users.is_enabled:
             return b""
-        if token is not None:
-            return self._v3.tokens.peek(token)
-        name = certificate_names[0].encode() if certificate_names else b""
-        return name if name in self._v3.kv_machine.store.users.by_name else b""
+        has_password = read_basic(caller.authorization) is not None
+        if has_password and not is_admitted:
+            return b""
+        name = self._v3.peek_name(caller)
+        has_token = bool(caller.authorization) and not has_password
+        return name if has_token or name in users.by_name else b""
 
 
 class _Expiries:

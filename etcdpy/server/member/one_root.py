@@ -22,10 +22,11 @@ from etcdpy.mvcc import command as v3_command
 from etcdpy.mvcc.auth.requests import Action, UserRequest
 from etcdpy.mvcc.auth.users import ROOT
 from etcdpy.pb.errors import V2_ROOT_NEEDED, V3Error
-from etcdpy.server.member.cross_api_auth import v2_caller
-from etcdpy.server.v2.auth import documents, rules
-from etcdpy.server.v2.auth.rules import AuthError
-from etcdpy.server.v2.auth.store import USERS
+from etcdpy.server.access.policy import V2_ROOT, V3_CALLS
+from etcdpy.server.access.v2 import documents, rules
+from etcdpy.server.access.v2.rules import AuthError
+from etcdpy.server.access.v2.store import USERS
+from etcdpy.server.v2.auth.admin import authorize_admin_route
 from etcdpy.server.v2.member_backend import V2Backend
 from etcdpy.server.v3.member_backend import V3Backend
 from etcdpy.tree.command import Command, CommandKind
@@ -54,13 +55,11 @@ class OneRoot:
         """
         if not _BCRYPT_HASH.fullmatch(hashed):
             raise RpcError(Code.INVALID_ARGUMENT, _NO_PASSWORD)
-        authorizer = self._v2.authorizer
+        access = self._v2.access
         # Without authentication, v3 has authorized everybody.
-        has_v3_auth = self._v3.kv_machine.store.users.is_enabled
-        needs_v2_root = not has_v3_auth and authorizer.store.peek_enabled()
-        if needs_v2_root and not await authorizer.is_root(v2_caller(call), call.head.path):
+        if V3_CALLS[access.policy.mode()] is V2_ROOT and not await access.is_v2_root(call):
             raise V3Error(V2_ROOT_NEEDED)
-        root = authorizer.store.find_user(rules.ROOT)
+        root = access.v2.store.find_user(rules.ROOT)
         if root is None:
             return
         value = documents.render_user(root.user._replace(password=hashed))
@@ -82,7 +81,7 @@ class OneRoot:
     async def set_v3_password(self, hashed: str, exchange: Exchange) -> None:
         """Make v3's half of a change, after a read index. Raises: AuthError, EtcdError."""
         # The first check came before the body, which the caller may have held back for long.
-        rejection = await self._v2.authorizer.authorize_admin_route(exchange.caller, exchange.path)
+        rejection = await authorize_admin_route(self._v2.access, exchange.caller, exchange.path)
         if rejection is not None:
             raise AuthError(rejection.status, "Insufficient credentials")
         if self._find_v3_hash() is None:
@@ -99,7 +98,7 @@ class OneRoot:
 
     def find_conflict(self) -> str:
         """Return why a change that has made both halves has failed, or "" if it has not."""
-        v2_root = self._v2.authorizer.store.find_user(rules.ROOT)
+        v2_root = self._v2.access.v2.store.find_user(rules.ROOT)
         v3_hash = self._find_v3_hash()
         if v2_root is None or v3_hash is None or v2_root.user.password.encode() == v3_hash:
             return ""

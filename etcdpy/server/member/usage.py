@@ -7,10 +7,10 @@ from etcdpy.http.usage.clients import USER, Client, make_client
 from etcdpy.http.usage.limits import RateLimiter
 from etcdpy.http.usage.prefixes import V2, V3
 from etcdpy.http.usage.usage import Usage
+from etcdpy.server.access.v2.authorizer import Authorizer
 from etcdpy.server.member.servers import Servers
 from etcdpy.server.replica.replica import Replica
 from etcdpy.server.settings.config import Config
-from etcdpy.server.v2.auth.access import Authorizer
 from etcdpy.server.v3.deletions import record_expiry
 from etcdpy.server.v3.member_backend import V3Backend
 from etcdpy.server.v3.metering import peek_user, policies_of

@@ -25,6 +25,7 @@ from etcdpy.http.messages.wire import JSON_TYPE, TEXT_TYPE, Response
 from etcdpy.server.monitoring.health import CHECKS
 from etcdpy.server.monitoring.metrics.exposition import CONTENT_TYPE
 from etcdpy.server.settings.flags.limits import ADMIN_BODY_BYTES_MAX
+from etcdpy.server.v2.auth.admin import authorize_shared_route
 from etcdpy.server.v2.backend import Backend
 
 log = logging.getLogger("etcdpy.etcdserver.api.etcdhttp")
@@ -163,8 +164,8 @@ async def get_vars(backend: Backend, exchange: Exchange) -> Response:
 
 async def put_log_level(backend: Backend, exchange: Exchange) -> Response:
     """Handle PUT /config/local/log with a body like `{"Level":"DEBUG"}`; the key ignores case."""
-    if error_response := await backend.authorizer.authorize_shared_route(
-        exchange.caller, exchange.path
+    if error_response := await authorize_shared_route(
+        backend.access, exchange.caller, exchange.path
     ):
         return error_response
     try:

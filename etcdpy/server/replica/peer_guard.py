@@ -1,26 +1,23 @@
 """Decides whether authentication makes the peer port require proofs (`cluster.peers.proofs`)."""
 
-import json
-from contextlib import suppress
-from typing import Final
-
 from etcdpy.base.go.urls import TLS_SCHEMES
 from etcdpy.mvcc.auth.users import ROOT
 from etcdpy.mvcc.machine import KVStateMachine
+from etcdpy.server.access.policy import OPEN, OUTSIDE_APIS, V2_ROOT, V3_ROOT, Policy
+from etcdpy.server.access.v2 import rules
 from etcdpy.server.bootstrap.bootstrap import InitialState
 from etcdpy.server.settings.config import Config
 from etcdpy.tree.stored_membership import find_store_id
-
-#: Where `server.v2.auth.store` keeps the switch and root's account.
-_V2_ENABLED: Final = b"/2/enabled"
-_V2_ROOT: Final = b"/2/users/root"
 
 
 class PeerGuard:
     """Reads the state of authentication in both APIs, as this member has applied it."""
 
-    def __init__(self, config: Config, start: InitialState, kv_machine: KVStateMachine) -> None:
+    def __init__(
+        self, config: Config, start: InitialState, policy: Policy, kv_machine: KVStateMachine
+    ) -> None:
         self._tree = start.tree
+        self._policy = policy
         self._kv_machine = kv_machine
         self._member_id = start.member_id
         self._has_root_password = config.has_root_password
@@ -36,7 +33,7 @@ class PeerGuard:
         """Return whether the port is guarded: authentication is enabled, or may turn out to be."""
         if self._verifies_peers:
             return False
-        if self._has_root_password or self._has_v3_auth() or self._has_v2_auth():
+        if self._has_root_password or self._policy.mode() != OPEN:
             return True
         # After a restart, the entry that enables authentication may not have been replayed yet.
         if applied_index < self._replay_index:
@@ -46,26 +43,18 @@ class PeerGuard:
 
     def list_root_hashes(self) -> list[str]:
         """Return the hashes of root's passwords, except one that any client could have set."""
+        rule = OUTSIDE_APIS[self._policy.mode()]
         hashes = []
-        if self._has_v3_auth() or not self._has_v2_auth():
+        if rule is not V2_ROOT:
             hashes.append(self._find_v3_hash())
-        if self._has_v2_auth() or not self._has_v3_auth():
+        if rule is not V3_ROOT:
             hashes.append(self._find_v2_hash())
         return [hashed for hashed in hashes if hashed]
-
-    def _has_v3_auth(self) -> bool:
-        return self._kv_machine.store.users.is_enabled
-
-    def _has_v2_auth(self) -> bool:
-        switch = self._tree.find_node(_V2_ENABLED)
-        return switch is not None and switch.value == b"true"
 
     def _find_v3_hash(self) -> str:
         root = self._kv_machine.store.users.by_name.get(ROOT)
         return "" if root is None else root.hashed.decode(errors="replace")
 
     def _find_v2_hash(self) -> str:
-        if (root := self._tree.find_node(_V2_ROOT)) is not None:
-            with suppress(ValueError, LookupError, TypeError):
-                return str(json.loads(root.value)["password"])
-        return ""
+        root = self._policy.v2_store.peek_user(rules.ROOT)
+        return "" if root is None else root.password

@@ -4,7 +4,7 @@ The gRPC server rejects any other path as an unknown method or service.
 """
 
 import secrets
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from time import perf_counter
 from typing import NamedTuple
 
@@ -24,17 +24,19 @@ from etcdpy.server.v3.maintenance.service import maintenance_methods
 from etcdpy.server.v3.quota_alarm import QuotaAlarm, start_disarming
 from etcdpy.server.v3.require_leader import LeaderMonitor
 from etcdpy.server.v3.scheduler import Scheduler
+from etcdpy.server.v3.v2_root import require_v2_root
 from etcdpy.server.v3.watch.dispatcher import Dispatcher, Schedulers
 from etcdpy.server.v3.watch.memory import WatchMemory
 from etcdpy.server.v3.watch.service import WatchMethod
 
 
 class Queues(NamedTuple):
-    """The owners of the services' queues, for monitoring."""
+    """The owners of the services' queues, for monitoring, and of the open watches."""
 
     context: ServiceContext
     dispatcher: Dispatcher
     watch_memory: WatchMemory
+    watches: WatchMethod
 
 
 def methods_of(
@@ -46,11 +48,13 @@ def methods_of(
     lessor: Lessor | None = None,
     leader_monitor: LeaderMonitor | None = None,
     memory: ResponseMemory | None = None,
+    others: Mapping[bytes, Method] | None = None,
 ) -> dict[bytes, Method]:
     """Return the methods of all services by gRPC path.
 
     The schedulers use `clock` to measure how long their jobs run. `lessor`, `leader_monitor` and
-    `memory` are created here unless the caller needs them too.
+    `memory` are created here unless the caller needs them too. `others` are etcdpy's own methods,
+    which get the same guards.
     """
     memory = memory or ResponseMemory(loop)
     context = ServiceContext(backend, Scheduler(loop.call_soon, clock), memory)
@@ -61,16 +65,18 @@ def methods_of(
     queries = LeaderQueries(backend, lessor, loop, boot=secrets.randbits(63))
     watch = WatchMethod(context, dispatcher, leader_monitor, loop)
     if on_queues is not None:
-        on_queues(Queues(context, dispatcher, watch.memory))
+        on_queues(Queues(context, dispatcher, watch.memory, watch))
     start_compactor(backend, loop)
     backend.size.on_applied = QuotaAlarm(backend).check
     start_disarming(backend, loop)
     context.held_history.start()
-    return {
+    methods = {
         **kv_methods(context),
         b"/etcdserverpb.Watch/Watch": watch,
         **lease_methods(context, lessor, queries, leader_monitor),
         **cluster_methods(context, queries),
         **auth_methods(context),
         **maintenance_methods(context),
+        **(others or {}),
     }
+    return {path: require_v2_root(backend, path, method) for path, method in methods.items()}

@@ -5,7 +5,6 @@ import random
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any, NamedTuple
 
 import pytest
@@ -14,8 +13,8 @@ from etcdpy.cli.importing import etcd_v2
 from etcdpy.cli.importing.etcd_v2 import apply_conf_change, apply_v2_request, load_v2_store
 from etcdpy.pb.fields import read_fields
 from etcdpy.pb.wire import length_delimited, number_field
+from etcdpy.server.access.v2.store import AuthStore
 from etcdpy.server.credentials.passwords import _matches
-from etcdpy.server.v2.auth.store import AuthStore
 from etcdpy.server.v2.events import render_event
 from etcdpy.tree import stored_membership
 from etcdpy.tree.node import walk_paths
@@ -159,7 +158,7 @@ def test_the_rebuilt_store_is_what_etcd_served(source: Source, has_snapshot: boo
     for path, listing in zip(LISTINGS, source.listings, strict=True):
         inside = f"/1{path}".rstrip("/").encode()
         assert without_ttls(render_listing(tree, inside)) == listing
-    users = AuthStore(SimpleNamespace(tree=tree))
+    users = AuthStore(tree)
     assert users.is_enabled()
     assert _matches(b"secret", users.get_user("root").password)
 

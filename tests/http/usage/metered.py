@@ -48,7 +48,7 @@ def connect_v2(backend: TreeBackend, usage: Usage | None) -> Connection:
     server = Router(backend, CLIENT_ROUTES)
     server.read_budget.clock = lambda: 0.0  # each request is served at once
     if usage is not None:
-        usage.v2_users.lookup = backend.authorizer.peek_user
+        usage.v2_users.lookup = backend.access.v2.peek_user
         server.set_usage(usage, None)
     server.set_ready()
     connection = Connection(server, CLEARTEXT, HeadReader(is_muxed=True))

@@ -38,9 +38,9 @@ def enable_auth(backend: TreeBackend, headers: bytes) -> None:
         (b"/2/users/root", b'{"user":"root","password":"","roles":["root"]}'),
     ):
         writes.set_(backend.tree, path, value=value, now_ns=1)
-    user = backend.authorizer.store.find_user("root")
+    user = backend.access.v2.store.find_user("root")
     assert user is not None
-    backend.authorizer.credential_cache.add(headers, user)
+    backend.access.v2.credential_cache.add(headers, user)
 
 
 class Running:
@@ -168,7 +168,7 @@ def test_a_v2_user_counts_only_with_its_password_and_without_a_store_read(member
     assert counts == {ME: 3, Client("user", b"root", "v2"): 1}
     member.send("GET", "/v2/stats/store")
     before = member.body
-    assert member.member.v2.authorizer.peek_user(b"Basic " + b64encode(b"root:pw")) == b"root"
+    assert member.member.v2.access.v2.peek_user(b"Basic " + b64encode(b"root:pw")) == b"root"
     member.send("GET", "/v2/stats/store")
     assert member.body == before
 
@@ -212,14 +212,14 @@ def test_a_v2_client_that_disconnects_during_its_password_check_leaves_no_watche
         async def accept(*_: object) -> bool:
             return True
 
-        backend.authorizer.passwords.check = accept  # type: ignore[method-assign, assignment]
+        backend.access.v2.passwords.check = accept  # type: ignore[method-assign, assignment]
         connection = connect_v2(backend, usage)
         connection.data_received(
             b"GET /v2/keys/a?wait=true HTTP/1.1\r\nHost: h\r\n"
             b"Authorization: Basic cm9vdDpwdw==\r\n\r\n"
         )
         connection.abort()
-        while not len(backend.authorizer.credential_cache) > 1:  # noqa: ASYNC110
+        while not len(backend.access.v2.credential_cache) > 1:  # noqa: ASYNC110
             await asyncio.sleep(0)
         return usage.watchers_count
 

@@ -19,10 +19,10 @@ from etcdpy.mvcc import list_counts
 from etcdpy.mvcc.engine.batch import BATCH_VERSIONS
 from etcdpy.mvcc.engine.rewriting import DEAD_BYTES_MIN
 from etcdpy.pb import rpc_pb2 as rpc
+from etcdpy.server.access.v2 import authorizer, store
 from etcdpy.server.credentials import passwords
 from etcdpy.server.healing.change_checksums import WINDOWS_KEPT
 from etcdpy.server.monitoring.metrics import exposition
-from etcdpy.server.v2.auth import access, store
 from etcdpy.tree import history, outages, past_event_paths, watch
 from tests.harness.containers import measure
 from tests.harness.deadlines import DEADLINE_S
@@ -56,7 +56,7 @@ LIMITS = {
     "AuthStore._read_user": store._READ_MAX,
     "CallMetrics.by_version": metrics.VERSIONS_MAX,
     "ChangeChecksums._windows": WINDOWS_KEPT,
-    "CredentialCache._users": access.CACHED_CREDENTIALS_MAX,
+    "CredentialCache._users": authorizer.CACHED_CREDENTIALS_MAX,
     "DeletionLog._deletions": deletions.DELETIONS_MAX,
     "DeletionLog._runs": deletions.RUNS_MAX,
     "EventRenderer._bodies": 4 * watch.PENDING_MAX,

@@ -106,8 +106,8 @@ def test_with_auth_a_url_requires_permission_to_write_its_keys(
         asked.append((key, what))
         raise EtcdError(110, b"Insufficient credentials")
 
-    monkeypatch.setattr(backend.authorizer.store, "is_enabled", lambda: True)
-    monkeypatch.setattr(backend.authorizer, "check_key", check_key)
+    monkeypatch.setattr(backend.access.v2.store, "is_enabled", lambda: True)
+    monkeypatch.setattr(backend.access.v2, "check_key", check_key)
     response = ask(backend)
     assert (response.status, response.body) == (401, b"Insufficient credentials\n")
     ((key, what),) = asked

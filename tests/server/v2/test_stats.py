@@ -19,7 +19,7 @@ def test_stats_are_json_without_newline_or_cluster_id() -> None:
 def test_the_store_shows_its_counters() -> None:
     backend = TreeBackend()
     counted = json.loads(call_handler(get_store, backend).body)["getsFail"]
-    backend.authorizer.store.is_enabled()
+    backend.access.v2.store.is_enabled()
     counters = json.loads(call_handler(get_store, backend).body)
     assert counters["setsSuccess"] == 2
     assert counters["createSuccess"] == 1

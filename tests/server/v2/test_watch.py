@@ -16,8 +16,8 @@ from etcdpy.http.http1.connection import Connection
 from etcdpy.http.messages import wire
 from etcdpy.http.messages.request_head import Head, read_fields
 from etcdpy.http.messages.wire import Framing
+from etcdpy.server.access.checks import Access
 from etcdpy.server.v2 import watch
-from etcdpy.server.v2.auth.access import Authorizer
 from etcdpy.server.v2.auth.open_watches import OpenWatches
 from etcdpy.server.v2.events import render_event
 from etcdpy.server.v2.large_bodies import LargeBodies
@@ -67,7 +67,7 @@ class Client:
             self.unwatched.append,
             replays or ReplayQueue(tree, self.due.append),
             large_bodies=LargeBodies(tree),
-            open_watches=OpenWatches(cast(Authorizer, None)),  # not asked without credentials
+            open_watches=OpenWatches(cast(Access, None)),  # not asked without credentials
         )
 
     def start(self) -> None:

@@ -22,6 +22,7 @@ from etcdpy.http.grpc.server import GrpcServer
 from etcdpy.http.server import Server
 from etcdpy.http.usage.limits import RateLimiter
 from etcdpy.mvcc.machine import KVStateMachine
+from etcdpy.server.access.v2.authorizer import Authorizer
 from etcdpy.server.credentials.passwords import Passwords
 from etcdpy.server.engine.disk_space import DiskSpace
 from etcdpy.server.engine.rewriter import Rewriter
@@ -31,7 +32,6 @@ from etcdpy.server.monitoring.metrics.exposition import Values
 from etcdpy.server.monitoring.pauses import GcMonitor, LoopMonitor
 from etcdpy.server.monitoring.problem_list import ProblemList
 from etcdpy.server.replica.db_size import DbSize
-from etcdpy.server.v2.auth.access import Authorizer
 from etcdpy.server.v2.quota import Quota
 from etcdpy.server.v2.stats import ServerStats
 from etcdpy.server.v2.traffic import Traffic

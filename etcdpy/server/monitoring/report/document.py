@@ -8,9 +8,9 @@ from etcdpy.base.manual import MANUAL
 from etcdpy.base.problems import CRITICAL, UNKNOWN, Name, Problem, merge_problems
 from etcdpy.consensus.quorum import majority
 from etcdpy.mvcc.alarms import ALARM_NAMES, NOSPACE
+from etcdpy.server.access.viewer import Viewer
 from etcdpy.server.monitoring import memory_use
 from etcdpy.server.monitoring.reasons import explain_full_disks, names_of
-from etcdpy.server.monitoring.report.access import Viewer
 from etcdpy.server.monitoring.report.display import display_text
 from etcdpy.server.monitoring.report.load import Load
 from etcdpy.server.monitoring.report.problems import check_members, list_reported

@@ -3,11 +3,10 @@
 from etcdpy.base.go.grpc_codes import Code
 from etcdpy.http.grpc.calls import Call
 from etcdpy.http.grpc.methods import RpcError
-from etcdpy.http.grpc.requester import CallRequester
-from etcdpy.http.messages.wire import Caller
 from etcdpy.pb.messages.api_status import ActivityRequest, ActivityResponse
 from etcdpy.pb.snapshot_v2 import V2_AUTHORIZATION
-from etcdpy.server.monitoring.report.access import Credentials
+from etcdpy.server.access.checks import v3_caller
+from etcdpy.server.access.viewer import Credentials
 from etcdpy.server.monitoring.report.query import Query
 from etcdpy.server.monitoring.report.reporter import Reporter
 from etcdpy.server.v3.async_methods import AsyncMethod
@@ -28,13 +27,9 @@ class Activity(AsyncMethod):
             )
         except ValueError as error:
             raise RpcError(Code.INVALID_ARGUMENT, f"etcdserver: {error}") from None
-        names = call.certificate_names
-        requester = CallRequester(call)
-        credentials = Credentials(
-            v3=Caller(call.head.token or b"", names, requester),
-            v2=Caller(dict(call.head.metadata).get(V2_AUTHORIZATION, b""), names, requester),
-            origin=call.sender.origin,
-        )
+        v3 = v3_caller(call)
+        v2 = v3._replace(authorization=dict(call.head.metadata).get(V2_AUTHORIZATION, b""))
+        credentials = Credentials(v3, v2, call.sender.origin)
         call.reply(
             ActivityResponse(report=await self._reporter.render(credentials, query)).encode()
         )

@@ -5,7 +5,7 @@ from collections.abc import Callable, Sequence
 from operator import add, itemgetter
 from typing import Any, Final, NamedTuple
 
-from etcdpy.server.monitoring.report.access import Viewer
+from etcdpy.server.access.viewer import Viewer
 from etcdpy.server.monitoring.report.display import display_text
 from etcdpy.server.monitoring.report.load import Columns, Load
 from etcdpy.server.monitoring.report.query import Query

@@ -13,11 +13,11 @@ from urllib.parse import unquote_to_bytes
 from etcdpy.base.error_texts import NOT_ENOUGH_STARTED, UNHEALTHY
 from etcdpy.http.exchange import Exchange
 from etcdpy.http.usage.origin import Origin
+from etcdpy.server.access.v2.authorizer import read_basic
 from etcdpy.server.audit import fields, reasons
 from etcdpy.server.audit.log import AuditLog
 from etcdpy.server.v2 import plans
 from etcdpy.server.v2.audit.keys import METHODS
-from etcdpy.server.v2.auth.access import read_basic
 
 _READS: Final = ("GET", "HEAD", "OPTIONS")
 #: The console serves both APIs below this path.

@@ -1,6 +1,5 @@
-"""The v2 auth API: users, roles and permissions.
+"""The v2 auth API, and the limits that permissions put on requests. `server.access` has the rules.
 
-`rules` is the pure data model, including how updates are merged. `documents` converts it to and
-from JSON. `store` reads it from the replicated tree, and `changes` writes it. `handlers` serves
-`/v2/auth`, and `access` authenticates and authorizes requests for all routes.
+`handlers` serves `/v2/auth`, and `changes` writes users and roles. `confinement` keeps a request
+within its permission, and `open_watches` ends the watches that lose theirs.
 """

@@ -15,7 +15,7 @@ from etcdpy.base.error_texts import (
     UNAUTHORIZED,
 )
 from etcdpy.base.errors import EtcdError
-from etcdpy.server.v2.auth.rules import KeyGrant
+from etcdpy.server.access.v2.rules import KeyGrant
 from etcdpy.server.v2.plans import Plan, ReadPlan, WritePlan
 from etcdpy.tree.command import CommandKind
 from etcdpy.tree.event import UPDATE, Event

@@ -9,9 +9,10 @@ from typing import Final
 
 from etcdpy.base.errors import EtcdError
 from etcdpy.base.loops import sleep
-from etcdpy.server.v2.auth import documents
-from etcdpy.server.v2.auth.rules import NEW_GUEST_ROLE
-from etcdpy.server.v2.auth.store import GUEST_KEY, Storage, is_default_guest
+from etcdpy.server.access.v2 import documents
+from etcdpy.server.access.v2.rules import NEW_GUEST_ROLE
+from etcdpy.server.access.v2.store import GUEST_KEY, is_default_guest
+from etcdpy.server.v2.auth.changes import Storage
 from etcdpy.tree.command import Command, CommandKind
 
 log = logging.getLogger("etcdpy.etcdserver.auth")

@@ -14,13 +14,13 @@ from etcdpy.http.exchange import BODY_TOO_LARGE, Exchange
 from etcdpy.http.messages import form, wire
 from etcdpy.http.messages.body_buffer import BodyError
 from etcdpy.http.messages.wire import JSON_TYPE, Response
+from etcdpy.server.access.v2 import documents as auth_json
+from etcdpy.server.access.v2.rules import AuthError, Role, User
+from etcdpy.server.access.v2.store import AuthStore
 from etcdpy.server.settings.flags.limits import AUTH_BODY_BYTES_MAX
 from etcdpy.server.v2 import internal_error_log
-from etcdpy.server.v2.auth import documents as auth_json
-from etcdpy.server.v2.auth.access import Authorizer
+from etcdpy.server.v2.auth.admin import authorize_admin_route
 from etcdpy.server.v2.auth.changes import AuthChanges
-from etcdpy.server.v2.auth.rules import AuthError, Role, User
-from etcdpy.server.v2.auth.store import AuthStore
 from etcdpy.server.v2.backend import Backend
 from etcdpy.server.v2.events import render_error
 from etcdpy.server.v2.member_requests import RequestError
@@ -34,7 +34,7 @@ LIST_ALLOWED = b"GET"
 
 
 #: Handles a request for the named user or role, or for the whole list if the name is empty.
-_Work = Callable[[Authorizer, Exchange, str], Awaitable[Response]]
+_Work = Callable[[Backend, Exchange, str], Awaitable[Response]]
 
 
 async def serve_users(backend: Backend, exchange: Exchange) -> Response:
@@ -55,39 +55,38 @@ async def _serve_named(backend: Backend, exchange: Exchange, work: _Work) -> Res
     allowed = ITEM_ALLOWED if pieces else LIST_ALLOWED
     if exchange.head.method not in allowed.decode().split(","):
         return wire.method_not_allowed(allowed)
-    if error := await backend.authorizer.authorize_admin_route(exchange.caller, exchange.path):
+    if error := await authorize_admin_route(backend.access, exchange.caller, exchange.path):
         return error
     name = b"".join(pieces).decode("utf-8", "surrogateescape")
-    return await _respond(backend, work(backend.authorizer, exchange, name))
+    return await _respond(backend, work(backend, exchange, name))
 
 
 async def serve_enable(backend: Backend, exchange: Exchange) -> Response:
     """Handle /v2/auth/enable. Any client may read the setting, but only root may change it."""
     is_read = exchange.head.method == "GET"
     if not is_read:
-        rejection = await backend.authorizer.authorize_admin_route(exchange.caller, exchange.path)
+        rejection = await authorize_admin_route(backend.access, exchange.caller, exchange.path)
         if rejection:
             return rejection
-    return await _respond(backend, _switch(backend.authorizer, exchange))
+    return await _respond(backend, _switch(backend, exchange))
 
 
 async def get_v3_status(backend: Backend, exchange: Exchange) -> Response:
     """Report to any client whether v3 authentication is enabled; etcd has no such route."""
-    v3 = backend.authorizer.v3_root
-    body = gojson.dumps({"enabled": v3 is not None and v3.is_enabled()})
+    body = gojson.dumps({"enabled": backend.access.v3.users.is_enabled})
     return Response(200, JSON_TYPE, body + b"\n")
 
 
-async def _switch(authorizer: Authorizer, exchange: Exchange) -> Response:
+async def _switch(backend: Backend, exchange: Exchange) -> Response:
     method = exchange.head.method
     # As in etcd, this counts as a read in the store statistics, even for PUT and DELETE.
-    is_enabled = authorizer.store.is_enabled()
+    is_enabled = backend.access.v2.store.is_enabled()
     if method == "GET":
         return _show(gojson.dumps({"enabled": is_enabled}))
     if method == "PUT":
-        await authorizer.changes.enable(exchange)
+        await backend.auth_changes.enable(exchange)
     else:
-        await authorizer.changes.disable(exchange)
+        await backend.auth_changes.disable(exchange)
     return Response(200)
 
 
@@ -128,8 +127,8 @@ def _check_query(exchange: Exchange) -> None:
 # Users
 
 
-async def _users(authorizer: Authorizer, exchange: Exchange, name: str) -> Response:
-    store = authorizer.store
+async def _users(backend: Backend, exchange: Exchange, name: str) -> Response:
+    store = backend.access.v2.store
     if not name:
         names = store.user_names()
         _check_query(exchange)
@@ -141,8 +140,8 @@ async def _users(authorizer: Authorizer, exchange: Exchange, name: str) -> Respo
         roles = [store.get_role(role) for role in user.roles or ()]
         return _show(auth_json.render_user_with_roles(user, roles))
     if exchange.head.method == "PUT":
-        return await _put_user(authorizer.changes, exchange, name)
-    await authorizer.changes.delete_user(name, exchange)
+        return await _put_user(backend.auth_changes, exchange, name)
+    await backend.auth_changes.delete_user(name, exchange)
     return Response(200)
 
 
@@ -171,8 +170,8 @@ async def _put_user(changes: AuthChanges, exchange: Exchange, name: str) -> Resp
 # Roles
 
 
-async def _roles(authorizer: Authorizer, exchange: Exchange, name: str) -> Response:
-    store = authorizer.store
+async def _roles(backend: Backend, exchange: Exchange, name: str) -> Response:
+    store = backend.access.v2.store
     if not name:
         names = store.role_names()
         _check_query(exchange)
@@ -180,8 +179,8 @@ async def _roles(authorizer: Authorizer, exchange: Exchange, name: str) -> Respo
     if exchange.head.method == "GET":
         return _show(auth_json.render_role(store.get_role(name)))
     if exchange.head.method == "PUT":
-        return await _put_role(authorizer.changes, exchange, name)
-    await authorizer.changes.delete_role(name, exchange)
+        return await _put_role(backend.auth_changes, exchange, name)
+    await backend.auth_changes.delete_role(name, exchange)
     return Response(200)
 
 

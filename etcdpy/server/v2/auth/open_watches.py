@@ -9,8 +9,6 @@ were sent while nobody asked for them.
 import asyncio
 import logging
 from collections import OrderedDict
-from collections.abc import Callable
-from enum import IntEnum, auto
 from typing import Final, NamedTuple, Protocol
 
 from etcdpy.base.error_texts import INSUFFICIENT_CREDENTIALS, UNAUTHORIZED
@@ -19,8 +17,9 @@ from etcdpy.base.loops import sleep
 from etcdpy.base.tasks import spawn
 from etcdpy.http.exchange import Exchange
 from etcdpy.http.messages.wire import Caller
-from etcdpy.server.v2.auth.access import Authorizer, read_basic
-from etcdpy.server.v2.auth.rules import GUEST, RolePermissions
+from etcdpy.server.access.checks import Access
+from etcdpy.server.access.policy import ANYONE, V2_KEYS, V2_ROLES, V3_ROOT, Rule
+from etcdpy.server.access.v2.rules import GUEST, RolePermissions
 from etcdpy.server.v2.plans import key_of
 
 log = logging.getLogger("etcdpy.etcdserver.api.v2http")
@@ -49,17 +48,10 @@ class OpenWatch(Protocol):
         """End the watch with this error, and without any further event."""
 
 
-class _Api(IntEnum):
-    """The API whose users may read the v2 keys."""
-
-    V2 = auto()
-    V3 = auto()
-
-
 class _Login(NamedTuple):
     """The user that an API has recognized. `names` is as in a certificate, so a guest has none."""
 
-    api: _Api
+    rule: Rule  # `V2_ROLES` or `V3_ROOT`
     names: tuple[str, ...]
     is_user: bool  # otherwise the client is a guest unless its certificate names a user
 
@@ -83,10 +75,8 @@ class _Grants(NamedTuple):
 class OpenWatches:
     """The open v2 watches of a member, with their users."""
 
-    def __init__(self, authorizer: Authorizer) -> None:
-        #: Returns the user of a v3 token, or b"" for an invalid one; set before serving.
-        self.find_token_user: Callable[[bytes], bytes] = lambda _token: b""
-        self._authorizer = authorizer
+    def __init__(self, access: Access) -> None:
+        self._access = access
         # None stands for credentials that have not been checked.
         self._logins: dict[OpenWatch, _Login | None] = {}
         # The present grants of each login. Unless `recheck` finds other ones, its watches stay.
@@ -105,12 +95,12 @@ class OpenWatches:
         exchange = watch.exchange
         if not exchange.head.fields.authorization:
             return  # `recheck` can identify such a client at any time
-        api = self._find_api()
-        if api is None:
+        rule = self._find_rule()
+        if rule is ANYONE:
             return
-        login = self._logins[watch] = self._find_checked_login(api, exchange.caller)
-        if login is None or api is _Api.V3:  # the users may have changed during the password check
-            self._check(watch, api)
+        login = self._logins[watch] = self._find_checked_login(rule, exchange.caller)
+        if login is None or rule is V3_ROOT:  # the users may have changed during the password check
+            self._check(watch, rule)
 
     def remove(self, watch: OpenWatch) -> None:
         """Forget a watch that has ended."""
@@ -132,40 +122,32 @@ class OpenWatches:
     def _hold_doubtful(self) -> None:
         self._checked.clear()
         before, self._grants = self._grants, {}
-        api = self._find_api() if self._logins else None
-        if api is None:
+        rule = self._find_rule() if self._logins else ANYONE
+        if rule is ANYONE:
             return
         unchanged: set[_Login | None] = set()
         for login in set(self._logins.values()):
-            if login is None or login.api is not api:
+            if login is None or login.rule is not rule:
                 continue
             if before.get(login) == self._get_grants(login):
                 unchanged.add(login)
         doubtful = [watch for watch, login in self._logins.items() if login not in unchanged]
         for watch in doubtful:
             if watch not in self._held:
-                self._check(watch, api)
+                self._check(watch, rule)
 
-    def _find_api(self) -> _Api | None:
-        """Return the API that guards the v2 keys, or None if neither has authentication."""
-        if self._authorizer.store.peek_enabled():
-            return _Api.V2
-        return _Api.V3 if self._authorizer.needs_v3_root() else None
+    def _find_rule(self) -> Rule:
+        return V2_KEYS[self._access.policy.mode()]
 
-    def _find_checked_login(self, api: _Api, caller: Caller) -> _Login | None:
-        """Return the login of a caller whose credentials `api` has just accepted."""
-        header = caller.authorization
-        if api is _Api.V2:
-            name = self._authorizer.peek_user(header)
-        elif not header:
-            name = caller.certificate_names[0].encode()
-        elif (credentials := read_basic(header)) is not None:
-            name = credentials.name.encode("utf-8", "surrogateescape")
+    def _find_checked_login(self, rule: Rule, caller: Caller) -> _Login | None:
+        """Return the login of a caller whom `rule` has just accepted."""
+        if rule is V2_ROLES:
+            name = self._access.v2.peek_user(caller.authorization)
         else:
-            name = self.find_token_user(header.removeprefix(b"Bearer "))
+            name = self._access.v3.peek_name(caller)
         if not name:
             return None
-        return _Login(api, (name.decode("utf-8", "surrogateescape"),), is_user=True)
+        return _Login(rule, (name.decode("utf-8", "surrogateescape"),), is_user=True)
 
     def _get_grants(self, login: _Login) -> _Grants:
         grants = self._grants.get(login)
@@ -174,28 +156,27 @@ class OpenWatches:
         return grants
 
     def _read_grants(self, login: _Login) -> _Grants:
-        if login.api is _Api.V3:
-            v3 = self._authorizer.v3_root
+        if login.rule is V3_ROOT:
             name = login.names[0].encode("utf-8", "surrogateescape")
-            return _Grants([], is_v3_root=v3 is not None and v3.is_root(name))
-        store = self._authorizer.store
+            return _Grants([], is_v3_root=self._access.v3.is_root(name))
+        store = self._access.v2.store
         stored = store.find_user(login.names[0]) if login.names else None
         if stored is not None:
             return _Grants(store.peek_permissions(stored.user.roles or ()))
         return _Grants([] if login.is_user else store.peek_permissions((GUEST,)))
 
-    def _check(self, watch: OpenWatch, api: _Api) -> None:
+    def _check(self, watch: OpenWatch, rule: Rule) -> None:
         """Hold a watch unless its user is known and may read its key.
 
         The apply loop waits while this runs for thousands of watches, so it must stay cheap.
         """
         login = self._logins[watch]
-        if login is None or login.api is not api:
+        if login is None or login.rule is not rule:
             caller = watch.exchange.caller
-            if api is _Api.V3 or caller.authorization:
+            if rule is V3_ROOT or caller.authorization:
                 self._hold(watch, None)
                 return
-            login = self._logins[watch] = _Login(api, caller.certificate_names, is_user=False)
+            login = self._logins[watch] = _Login(rule, caller.certificate_names, is_user=False)
         if not self._get_grants(login).allow(watch):
             self._hold(watch, self._denial)
 
@@ -243,16 +224,16 @@ class OpenWatches:
             watch.deny(result)
             return
         self._logins[watch] = result
-        api = self._find_api()
-        if api is not None:
-            self._check(watch, api)
+        rule = self._find_rule()
+        if rule is not ANYONE:
+            self._check(watch, rule)
         if watch not in self._held:
             watch.release()
 
     async def _log_in(self, caller: Caller) -> _Login | EtcdError | None:
         """Check credentials as for a new request. Return None if that has become needless."""
-        api = self._find_api()
-        if api is None or (api is _Api.V2 and not caller.authorization):
+        rule = self._find_rule()
+        if rule is ANYONE or (rule is V2_ROLES and not caller.authorization):
             return None
         # Without its requester, because the result also counts for other clients.
         caller = Caller(caller.authorization, caller.certificate_names)
@@ -260,14 +241,14 @@ class OpenWatches:
         if result is not None:
             return result
         try:
-            if api is _Api.V3:
-                await self._authorizer.grant_to_v3_root(caller)
-            elif await self._authorizer.find_user(caller) is None:
+            if rule is V3_ROOT:
+                await self._access.grant_to_v3_root(caller)
+            elif await self._access.v2.find_user(caller) is None:
                 raise EtcdError(UNAUTHORIZED, INSUFFICIENT_CREDENTIALS)
-            result = self._find_checked_login(api, caller)
+            result = self._find_checked_login(rule, caller)
         except EtcdError as error:
             result = error.with_traceback(None)
-        if result is None or api is not self._find_api():
+        if result is None or rule is not self._find_rule():
             return None
         self._checked[caller] = result
         return result

@@ -12,7 +12,7 @@ import hashlib
 import logging
 from collections.abc import Generator, Hashable, Iterable
 from time import perf_counter_ns
-from typing import TYPE_CHECKING, Final, Protocol
+from typing import TYPE_CHECKING, Final
 
 from etcdpy.base.errors import EtcdError, UnreadableVersionError
 from etcdpy.base.go.durations import format_duration
@@ -34,7 +34,6 @@ from etcdpy.server.v3.context import ServiceContext
 from etcdpy.server.v3.errors import decode_error, fail_call, rpc_error_of
 from etcdpy.server.v3.maintenance.lazy import snapshot_file, writer
 from etcdpy.server.v3.messages import parse
-from etcdpy.tree.tree import Tree
 
 if TYPE_CHECKING:
     from etcdpy.server.v3.maintenance.v2_bucket import V2Bucket
@@ -58,20 +57,6 @@ _LACKS_V2_KEYS: Final = (
 )
 
 
-class V2Source(Protocol):
-    """The v2 store, whose users are unknown to the v3 services."""
-
-    @property
-    def tree(self) -> Tree:
-        """The store."""
-
-    def has_auth(self) -> bool:
-        """Return whether v2 authentication is enabled."""
-
-    async def is_root(self, call: Call) -> bool:
-        """Return whether the caller may read the whole v2 store. Raises: EtcdError."""
-
-
 class Snapshot(Method):
     """Streams a snapshot file of this member's state."""
 
@@ -79,8 +64,6 @@ class Snapshot(Method):
 
     def __init__(self, context: ServiceContext) -> None:
         self._context = context
-        #: Set before serving, by a member that has a v2 store.
-        self.v2: V2Source | None = None
 
     def on_message(self, call: Call, message: bytes) -> None:
         """Handle a SnapshotRequest."""
@@ -89,7 +72,7 @@ class Snapshot(Method):
         except MalformedError as error:
             raise decode_error(error) from None
         self._context.check_available(call, is_for_learners=True)
-        call.state = _SnapshotJob(self._context, call, self.v2)
+        call.state = _SnapshotJob(self._context, call)
         try:
             as_admin(self._context, call, call.state.start)
         except EtcdError as error:
@@ -111,11 +94,11 @@ class Snapshot(Method):
 class _SnapshotJob:
     """A job that generates and sends one snapshot. While `is_blocked`, it waits for its client."""
 
-    def __init__(self, context: ServiceContext, call: Call, v2: V2Source | None) -> None:
+    def __init__(self, context: ServiceContext, call: Call) -> None:
         self.is_blocked = False
         self._scheduler = context.scheduler
         self._readers = context.held_history.readers
-        self._v2 = v2
+        self._access = context.backend.access
         self._v2_check: asyncio.Task[None] | None = None
         self._is_v2_root = False
         self._v2_bucket: V2Bucket | None = None
@@ -133,14 +116,14 @@ class _SnapshotJob:
 
     def start(self) -> None:
         """Begin, after checking the caller's v2 credentials if the v2 store is protected."""
-        if self._v2 is not None and self._v2.has_auth():
-            self._v2_check = spawn(self._check_v2_root(self._v2), "v2 root check")
+        if self._access.guards_v2_snapshot():
+            self._v2_check = spawn(self._check_v2_root(), "v2 root check")
         else:
             self._scheduler.add(self)
 
-    async def _check_v2_root(self, v2: V2Source) -> None:
+    async def _check_v2_root(self) -> None:
         try:
-            self._is_v2_root = await v2.is_root(self._call)
+            self._is_v2_root = await self._access.may_save_v2(self._call)
         except Exception as error:
             fail_call(self._call, error)
         self._v2_check = None
@@ -224,14 +207,13 @@ class _SnapshotJob:
 
     def _freeze_v2(self, context: ServiceContext) -> None:
         """Raises: RpcError if the caller may not read the v2 keys and has not waived them."""
-        if self._v2 is None:
-            return
+        tree = context.backend.v2_tree
         # Authentication may have been enabled since `start`.
-        is_omitted = self._v2.has_auth() and not self._is_v2_root
-        lacks_keys = is_omitted and self._v2.tree.usage.keys > 0
+        is_omitted = self._access.guards_v2_snapshot() and not self._is_v2_root
+        lacks_keys = is_omitted and tree.usage.keys > 0
         if lacks_keys and ALLOW_MISSING_V2 not in self._call.head.metadata:
             raise RpcError(Code.PERMISSION_DENIED, _LACKS_V2_KEYS)
-        bucket = snapshot_file.open_v2_bucket(context.backend, self._v2.tree, is_omitted=is_omitted)
+        bucket = snapshot_file.open_v2_bucket(context.backend, tree, is_omitted=is_omitted)
         if bucket is None:
             return
         self._v2_bucket = bucket

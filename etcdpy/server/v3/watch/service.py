@@ -24,12 +24,13 @@ from etcdpy.pb.errors import COMPACTED, PERMISSION_DENIED, V3Error
 from etcdpy.pb.generated import rpc_pb2
 from etcdpy.pb.requests import RangeRequest
 from etcdpy.pb.wire import MalformedError, length_delimited, number_field
+from etcdpy.server.access.policy import ANYONE, V3_CALLS
 from etcdpy.server.v3.context import ServiceContext
 from etcdpy.server.v3.errors import NO_LEADER, rpc_error_of, stream_decode_error
 from etcdpy.server.v3.messages import parse
 from etcdpy.server.v3.require_leader import LeaderMonitor
 from etcdpy.server.v3.stream_gate import is_resumed
-from etcdpy.server.v3.watch.access import StreamAccess, V2Roots
+from etcdpy.server.v3.watch.access import StreamAccess
 from etcdpy.server.v3.watch.announcer import Announcer, Audience
 from etcdpy.server.v3.watch.blocked import WAITING_BYTES_MAX, WATCHES_PER_SLICE, BlockedWatches
 from etcdpy.server.v3.watch.dispatcher import Dispatcher
@@ -69,13 +70,10 @@ class WatchMethod(StreamMethod):
         self._announcer = Announcer(context.kv_machine, dispatcher, loop)
         self._loop = loop
         self._streams: dict[WatchStream, None] = {}
-        #: Guards the watches while only v2 has authentication; set before serving.
-        self.v2_roots: V2Roots | None = None
 
     def recheck(self) -> None:
         """Silence the watches that the present users and roles do not allow, and end them soon."""
-        has_v2_auth = self.v2_roots is not None and self.v2_roots.has_auth()
-        if not (has_v2_auth or self._context.users.is_enabled):
+        if V3_CALLS[self._context.backend.access.policy.mode()] is ANYONE:
             return
         denials: deque[_Denial] = deque()
         for stream in list(self._streams):
@@ -104,7 +102,6 @@ class WatchMethod(StreamMethod):
                 self._loop,
                 self.memory,
                 announcer=self._announcer,
-                v2_roots=self.v2_roots,
             )
             call.state = stream
             self._streams[stream] = None
@@ -155,10 +152,9 @@ class WatchStream:
         memory: WatchMemory,
         *,
         announcer: Announcer,
-        v2_roots: V2Roots | None = None,
     ) -> None:
         self._call = call
-        self._access = StreamAccess(call, context, v2_roots)
+        self._access = StreamAccess(call, context)
         self._announcer = announcer
         self._audience: Audience | None = None  # once a watch wants progress notifications
         self._context = context

@@ -3,7 +3,7 @@
 from etcdpy.http.usage.clients import Client
 from etcdpy.http.usage.prefixes import Prefix
 from etcdpy.http.usage.summary import ClientUsage, Counts, PrefixUsage, Second, Snapshot, Totals
-from etcdpy.server.monitoring.report.access import Viewer
+from etcdpy.server.access.viewer import Viewer
 from etcdpy.server.monitoring.report.document import describe_cluster
 from etcdpy.server.monitoring.report.load import load_of
 from etcdpy.server.monitoring.report.query import Query

@@ -6,8 +6,8 @@ from pathlib import Path
 
 from etcdpy.cli.etcdctl.commands.top.view import render_screen, render_text
 from etcdpy.http.usage.clients import USER, Client
+from etcdpy.server.access.viewer import Credentials, V3Access, Viewer
 from etcdpy.server.monitoring.queues import QUEUES
-from etcdpy.server.monitoring.report.access import Credentials, V3Access, Viewer
 from etcdpy.server.monitoring.report.query import Query
 from etcdpy.server.monitoring.report.sample import Queued, decode_sample, encode_sample
 from etcdpy.server.monitoring.report.sampler import WAIT_MIN_S

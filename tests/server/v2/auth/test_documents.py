@@ -3,8 +3,8 @@
 import pytest
 
 from etcdpy.base.go.gojson.reader import JsonError
-from etcdpy.server.v2.auth import documents as auth_json
-from etcdpy.server.v2.auth.rules import ROOT_ROLE, Permissions, Role, User
+from etcdpy.server.access.v2 import documents as auth_json
+from etcdpy.server.access.v2.rules import ROOT_ROLE, Permissions, Role, User
 
 USERS = [
     (b"null", User("")),

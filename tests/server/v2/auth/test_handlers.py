@@ -7,7 +7,6 @@ Source: spec/v2/auth.md section 3.
 import json
 from base64 import b64encode
 from collections.abc import Iterator
-from types import SimpleNamespace
 from unittest.mock import Mock
 
 import pytest
@@ -233,7 +232,7 @@ def test_auth_listings_can_exceed_the_inline_limit_of_key_listings(
 def test_any_client_learns_whether_v3_authentication_is_on(
     server: MemberThread, is_enabled: bool
 ) -> None:
-    server.backend.authorizer.v3_root = SimpleNamespace(is_enabled=lambda: is_enabled)
+    server.backend.access.v3.users.is_enabled = is_enabled
     assert json.loads(ask(server, b"GET", b"/v3").body) == {"enabled": is_enabled}
 
 

@@ -89,7 +89,7 @@ def ask_as(member, user, method, target, form=None):
 def forget_login(member, user):
     """Make the user's next request wait for a password check."""
     header = basic(f"{user}:pw").encode()
-    member.call(lambda: member.backend.authorizer.credential_cache.drop(header))
+    member.call(lambda: member.backend.access.v2.credential_cache.drop(header))
 
 
 def create_directory(member):

@@ -12,10 +12,10 @@ import pytest
 from etcdpy.base.error_texts import KEY_NOT_FOUND, RAFT_INTERNAL
 from etcdpy.base.errors import EtcdError
 from etcdpy.base.logs import NOTICE
+from etcdpy.server.access.v2.rules import AuthError, Permissions, Role, User
+from etcdpy.server.access.v2.store import AuthStore
 from etcdpy.server.credentials.passwords import Passwords
 from etcdpy.server.v2.auth.changes import AuthChanges
-from etcdpy.server.v2.auth.rules import AuthError, Permissions, Role, User
-from etcdpy.server.v2.auth.store import AuthStore
 from etcdpy.tree.command import Command
 from etcdpy.tree.event import Event
 from tests.http.backend import TreeBackend
@@ -58,12 +58,12 @@ def backend() -> Recorder:
 
 @pytest.fixture
 def store(backend: Recorder) -> AuthStore:
-    return backend.authorizer.store
+    return backend.access.v2.store
 
 
 @pytest.fixture
 def changes(backend: Recorder) -> AuthChanges:
-    return backend.authorizer.changes
+    return backend.auth_changes
 
 
 def test_the_first_change_creates_the_directories_once(
@@ -88,7 +88,7 @@ def test_the_first_change_creates_the_directories_once(
 def test_a_new_process_proposes_the_directories_again_without_effect(backend: Recorder) -> None:
     async def use() -> None:
         for number in range(2):
-            changes = AuthChanges(backend, AuthStore(backend), Passwords())
+            changes = AuthChanges(backend, AuthStore(backend.tree), Passwords())
             await changes.create_role(Role(f"r{number}"))
             assert backend.paths() == [*DIRECTORIES, f"/2/roles/r{number}"]
         assert backend.tree.index == 3 + 4 + 2
@@ -241,13 +241,13 @@ def test_a_user_deleted_during_an_update_stays_deleted(
 
     async def use() -> None:
         await changes.create_user(User("bob", "pw"))
-        real = backend.authorizer.passwords.hash
+        real = backend.access.v2.passwords.hash
 
         async def hash_slowly(password: str) -> str:
             await changes.delete_user("bob")
             return await real(password)
 
-        monkeypatch.setattr(backend.authorizer.passwords, "hash", hash_slowly)
+        monkeypatch.setattr(backend.access.v2.passwords, "hash", hash_slowly)
         with pytest.raises(EtcdError) as caught:
             await changes.update_user(User("bob", "new"))
         assert caught.value.code == KEY_NOT_FOUND

@@ -16,7 +16,7 @@ from etcdpy.cluster.apply.entries import HEADER_BYTES, machine_of
 from etcdpy.cluster.membership.conf_changes import apply_change
 from etcdpy.consensus.codec import decode_conf_change
 from etcdpy.consensus.messages import Entry, EntryKind
-from etcdpy.server.v2.auth.store import ROLES, USERS
+from etcdpy.server.access.v2.store import ROLES, USERS
 from etcdpy.store.reader import StoreReader
 from etcdpy.store.repair.recovery import RecoveryPoint
 from etcdpy.store.wal.segments import scan

@@ -1,4 +1,4 @@
-"""Authentication and authorization of v2 requests. Every handler delegates these checks here.
+"""Checks callers against the users and roles of the v2 API.
 
 Authentication comes first, and wrong credentials are never treated as missing ones. A request
 without credentials has the guest role in the keys API and no permissions elsewhere.
@@ -15,30 +15,19 @@ import re
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import NamedTuple, Protocol
+from typing import NamedTuple
 
 from etcdpy.base.error_texts import INSUFFICIENT_CREDENTIALS, UNAUTHORIZED
 from etcdpy.base.errors import EtcdError
-from etcdpy.base.manual import MANUAL
-from etcdpy.http.messages import wire
-from etcdpy.http.messages.wire import Caller, Requester, Response
+from etcdpy.http.messages.wire import Caller
 from etcdpy.http.usage.origin import Origin
+from etcdpy.server.access.v2.rules import FULL_GRANT, GUEST, KeyGrant, User, grant_of
+from etcdpy.server.access.v2.store import AuthStore, StoredUser
 from etcdpy.server.credentials.passwords import Passwords, new_keyed_hasher
-from etcdpy.server.v2 import internal_error_log
-from etcdpy.server.v2.auth.changes import AuthChanges
-from etcdpy.server.v2.auth.rules import FULL_GRANT, GUEST, KeyGrant, User, grant_of
-from etcdpy.server.v2.auth.store import AuthStore, Storage, StoredUser
 
 #: Maximum number of cached Authorization headers. Each takes about 300 bytes.
 CACHED_CREDENTIALS_MAX = 10_000
 
-_NOT_V3_ROOT = INSUFFICIENT_CREDENTIALS + (
-    b": v3 authentication is enabled, so this request needs the root user of the v3 API"
-)
-_NOT_V3_ROOT_FOR_KEYS = _NOT_V3_ROOT + (
-    b"; to admit other users, give v2 its own with 'ETCDCTL_API=2 etcdctl --username root user add"
-    b" root', and then 'auth enable' and 'user add NAME'; see %b/guides/secure.md" % MANUAL.encode()
-)
 _SCHEME = b"basic "
 _BASE64 = re.compile(rb"(?:[A-Za-z0-9+/]{4})*(?:[A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?")
 
@@ -113,54 +102,15 @@ class UnverifiedCredentials(NamedTuple):
 PendingCheck = Callable[[], Awaitable[KeyGrant]]
 
 
-class V3RootChecker(Protocol):
-    """Recognizes the root users of the v3 API.  The coroutines may raise EtcdError."""
-
-    def is_enabled(self) -> bool:
-        """Return whether v3 authentication is enabled."""
-
-    def is_root(self, name: bytes) -> bool:
-        """Return whether a user of this name exists and has the root role."""
-
-    def is_root_password(
-        self, name: bytes, password: bytes, requester: Requester | None
-    ) -> Awaitable[bool]:
-        """Return whether these are the credentials of a root user."""
-
-    def is_root_token(self, token: bytes) -> Awaitable[bool]:
-        """Return whether a token belongs to a root user."""
-
-
 class Authorizer:
-    """Authorizes callers against the replicated users and roles. All listeners share one."""
+    """Authorizes callers against the replicated users and roles."""
 
-    def __init__(self, storage: Storage) -> None:
+    def __init__(self, store: AuthStore) -> None:
         self.passwords = Passwords()
         self.credential_cache = CredentialCache()
-        self.store = AuthStore(storage)
-        self.changes = AuthChanges(storage, self.store, self.passwords)
-        #: Guards cluster-wide routes while v2 authentication is disabled; set before serving.
-        self.v3_root: V3RootChecker | None = None
+        self.store = store
         #: Receives what `report_if_wrong` finds; set before serving, if there is an audit log.
         self.on_wrong_password: Callable[[Origin, bytes], None] | None = None
-        self._storage = storage
-
-    def needs_v3_root(self) -> bool:
-        """Return whether only v3 has authentication, so that v2 serves only v3's root users."""
-        v3 = self.v3_root
-        return v3 is not None and v3.is_enabled() and not self.store.peek_enabled()
-
-    async def check_v3_root(self, caller: Caller) -> None:
-        """Raise EtcdError UNAUTHORIZED if `needs_v3_root`, unless the caller is such a user."""
-        if self.needs_v3_root():
-            await self.grant_to_v3_root(caller)
-
-    async def grant_to_v3_root(self, caller: Caller) -> KeyGrant:
-        """Return the grant of a root user of v3. Raises: EtcdError UNAUTHORIZED for anyone else."""
-        v3 = self.v3_root
-        if v3 is None or not await _is_v3_root(v3, caller):
-            raise EtcdError(UNAUTHORIZED, _NOT_V3_ROOT_FOR_KEYS)
-        return FULL_GRANT
 
     async def check_key(
         self, caller: Caller, key: bytes, *, is_write: bool, is_recursive: bool
@@ -207,12 +157,9 @@ class Authorizer:
         self, user: User | None, caller: Caller, key: bytes, *, is_write: bool, is_recursive: bool
     ) -> KeyGrant:
         """Raise EtcdError UNAUTHORIZED unless the user, or the guest role, may access the key."""
-        if user is not None:
-            roles = user.roles or ()
-        elif caller.authorization:
+        if user is None and caller.authorization:
             raise EtcdError(UNAUTHORIZED, INSUFFICIENT_CREDENTIALS)
-        else:
-            roles = (GUEST,)
+        roles = role_names_of(user, caller)
         for role in roles:
             permissions = self.store.find_permissions(role)
             if permissions is None:
@@ -225,47 +172,6 @@ class Authorizer:
         what = "unauthenticated user on resource" if user is None else f"user {user.name} on key"
         _log.warning("auth: invalid access for %s %s.", what, _shown(key))
         raise EtcdError(UNAUTHORIZED, INSUFFICIENT_CREDENTIALS)
-
-    async def authorize_admin_route(self, caller: Caller, path: bytes) -> Response | None:
-        """Return the error response for a cluster-wide v2 route, or None if the caller may use it.
-
-        The caller needs v2's root role, or v3's if only v3 has authentication enabled.
-        """
-        v3 = self.v3_root
-        try:
-            if self.store.is_enabled():
-                if await self.is_root(caller, path):
-                    return None
-                return _unauthorized(INSUFFICIENT_CREDENTIALS)
-            if v3 is None or not v3.is_enabled():
-                return None
-            if caller.authorization or caller.certificate_names:
-                # Wait until the local tree is up to date, so that a role revoked through another
-                # member takes effect here.
-                await self._storage.linearized()
-            return None if await _is_v3_root(v3, caller) else _reject_for_v3(path)
-        except EtcdError as error:
-            return _failure(error)
-
-    async def authorize_shared_route(self, caller: Caller, path: bytes) -> Response | None:
-        """Return the error response for a route outside both APIs, or None if it is allowed.
-
-        The caller needs the root role of any API that has authentication enabled. No quorum is
-        needed.
-        """
-        v3 = self.v3_root
-        has_v2_auth = self.store.peek_enabled()
-        try:
-            if v3 is not None and v3.is_enabled():
-                if await _is_v3_root(v3, caller):
-                    return None
-                if not has_v2_auth:
-                    return _reject_for_v3(path)
-            if has_v2_auth and not await self.is_root(caller, path):
-                return _unauthorized(INSUFFICIENT_CREDENTIALS)
-        except EtcdError as error:
-            return _failure(error)
-        return None
 
     async def is_root(self, caller: Caller, path: bytes) -> bool:
         """Return whether a caller has the root role of the v2 API. `path` is used only for logging.
@@ -305,6 +211,18 @@ class Authorizer:
         if known is None or not self.store.is_current(known):
             return None
         return known.name.encode("utf-8", "surrogateescape")
+
+    def peek_name(self, caller: Caller) -> str:
+        """Return the user of a verified header, or else the name in a certificate, or ""."""
+        if caller.authorization:
+            name = self.peek_user(caller.authorization) or b""
+            return name.decode("utf-8", "surrogateescape")
+        return caller.certificate_names[0] if caller.certificate_names else ""
+
+    def has_root_role(self, name: str) -> bool:
+        """Return whether a user of this name exists and has the root role."""
+        stored_user = self.store.find_user(name)
+        return stored_user is not None and stored_user.user.is_root
 
     def report_if_wrong(self, origin: Origin, header: bytes) -> None:
         """Report an Authorization header that has just failed its check.
@@ -363,31 +281,11 @@ class Authorizer:
         return stored_user.user
 
 
-async def _is_v3_root(v3: V3RootChecker, caller: Caller) -> bool:
-    """Return whether a caller has v3's root role. As in v3, a header overrides a certificate."""
-    header = caller.authorization
-    if not header:
-        names = caller.certificate_names
-        return bool(names) and v3.is_root(names[0].encode())
-    credentials = read_basic(header)
-    if credentials is None:
-        return await v3.is_root_token(header.removeprefix(b"Bearer "))
-    name = credentials.name.encode("utf-8", "surrogateescape")
-    return await v3.is_root_password(name, credentials.password, caller.requester)
-
-
-def _reject_for_v3(path: bytes) -> Response:
-    _log.warning("auth: rejected a request for %s without v3's root role.", _shown(path))
-    return _unauthorized(_NOT_V3_ROOT)
-
-
-def _unauthorized(message: bytes) -> Response:
-    return wire.message(401, b'"%b"' % message)
-
-
-def _failure(error: EtcdError) -> Response:
-    internal_error_log.log_cause(error.cause.decode())
-    return wire.message(500, b'"Internal Server Error"')
+def role_names_of(user: User | None, caller: Caller) -> tuple[str, ...]:
+    """Return the roles of a caller, given its user. Wrong credentials do not get the guest role."""
+    if user is not None:
+        return user.roles or ()
+    return () if caller.authorization else (GUEST,)
 
 
 def _shown(path: bytes) -> str:

@@ -12,7 +12,7 @@ from etcdpy.base.go.gojson import reader as gojson_reader
 from etcdpy.base.go.gojson import writer as gojson
 from etcdpy.base.go.gojson.fields import StringList, fields_of, string_of
 from etcdpy.base.go.gojson.reader import Value
-from etcdpy.server.v2.auth.rules import GUEST, OPEN_PATTERNS, Permissions, Role, User
+from etcdpy.server.access.v2.rules import GUEST, OPEN_PATTERNS, Permissions, Role, User
 
 
 def read_user(data: bytes) -> User:

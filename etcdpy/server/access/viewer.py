@@ -1,4 +1,4 @@
-"""Authenticates the caller of the activity report, and decides what it may see.
+"""A caller's standing in both APIs, which decides what the activity report shows.
 
 The rule is that the report shows only what the APIs would show. Like a serializable read, the check
 uses this member's own state, so that the report works without a quorum.
@@ -10,8 +10,6 @@ from contextlib import suppress
 from typing import Final, NamedTuple
 
 from etcdpy.base.errors import EtcdError
-from etcdpy.base.go.grpc_codes import Code
-from etcdpy.http.grpc.methods import RpcError
 from etcdpy.http.messages.wire import Caller
 from etcdpy.http.usage.clients import CERTIFICATE, NAME_BYTES_MAX, USER
 from etcdpy.http.usage.origin import NO_ORIGIN, Origin
@@ -19,12 +17,11 @@ from etcdpy.http.usage.prefixes import V2
 from etcdpy.mvcc.auth.permissions import KeyRangeSet
 from etcdpy.pb.errors import INVALID_TOKEN, USER_EMPTY, V3Error
 from etcdpy.pb.interval import KeyInterval, prefix_end
-from etcdpy.server.credentials.simple_tokens import index_of
-from etcdpy.server.v2.auth.access import Authorizer
-from etcdpy.server.v2.auth.rules import GUEST, RolePermissions
-from etcdpy.server.v3.backend import Backend
-from etcdpy.server.v3.errors import rpc_error_of
-from etcdpy.server.v3.waiters import wait_for_read_index
+from etcdpy.server.access.checks import Access
+from etcdpy.server.access.policy import ANY_USER, REPORT, V2_KEYS, V2_ROOT, V3_CALLS, V3_ROOT
+from etcdpy.server.access.v2.authorizer import Authorizer, role_names_of
+from etcdpy.server.access.v2.rules import RolePermissions
+from etcdpy.server.access.v3_users import V3Users, certificate_name_of, token_of
 
 #: How long a request waits for this member to apply a login that another member has acknowledged.
 LOGIN_WAIT_S: Final = 0.3
@@ -117,50 +114,40 @@ def _is_own(name: bytes, own_name: bytes) -> bool:
     return name == own_name and 0 < len(name) < NAME_BYTES_MAX
 
 
-async def authenticate(credentials: Credentials, v3: Backend, v2: Authorizer) -> Viewer:
+async def authenticate(credentials: Credentials, access: Access) -> Viewer:
     """Return what the caller may see.
 
-    Raises: RpcError, with UNAUTHENTICATED if v3 has authentication and the caller is a user of
-        neither API, or if its token is invalid.
+    Raises: V3Error if the caller has to log in, or its token is invalid; EtcdError if too many
+        password checks are waiting.
     """
-    try:
-        v3_access = await _find_v3_access(credentials.v3, v3)
-        v2_access = await _find_v2_access(credentials.v2, v2)
-        if v3_access.has_auth and not v3_access.user and not v2_access.user:
-            raise V3Error(USER_EMPTY)
-    except V3Error as error:
-        raise RpcError(Code.UNAUTHENTICATED, error.kind.text) from None
-    except EtcdError as error:  # too many password checks are waiting
-        raise rpc_error_of(error) from None
-    # An API without authentication serves only the root users of the other.
-    if not v2_access.has_auth:
-        v2_access = V2Access(sees_all=v3_access.sees_all)
-    elif not v3_access.has_auth:
-        v3_access = V3Access(sees_all=v2_access.sees_all)
-    return Viewer(v3_access, v2_access, _certificate_name(credentials.v3))
+    v3 = await _find_v3_access(credentials.v3, access.v3)
+    v2 = await _find_v2_access(credentials.v2, access.v2)
+    mode = (v2.has_auth, v3.has_auth)  # as each was checked; it may have changed since
+    if REPORT[mode] is ANY_USER and not v3.user and not v2.user:
+        raise V3Error(USER_EMPTY)
+    if V2_KEYS[mode] is V3_ROOT:
+        v2 = V2Access(sees_all=v3.sees_all)
+    if V3_CALLS[mode] is V2_ROOT:
+        v3 = V3Access(sees_all=v2.sees_all)
+    return Viewer(v3, v2, certificate_name_of(credentials.v3))
 
 
-def _certificate_name(caller: Caller) -> bytes:
-    return caller.certificate_names[0].encode() if caller.certificate_names else b""
-
-
-async def _find_v3_access(caller: Caller, backend: Backend) -> V3Access:
+async def _find_v3_access(caller: Caller, v3: V3Users) -> V3Access:
     """Raises: V3Error if the token is invalid or outdated."""
-    token = caller.authorization.removeprefix(b"Bearer ")
-    if index_of(token) > backend.raft.applied:
-        with suppress(EtcdError, TimeoutError):
-            async with asyncio.timeout(LOGIN_WAIT_S):
-                await wait_for_read_index(backend)
-    users = backend.kv_machine.store.users
+    token = token_of(caller)
+    with suppress(EtcdError, TimeoutError):
+        async with asyncio.timeout(LOGIN_WAIT_S):
+            await v3.wait_for_login(token)
+    users = v3.users
     if not users.is_enabled:
         return V3Access()
     if token:
-        bearer = backend.tokens.find(token)
+        bearer = v3.tokens.find(token)
         if bearer is None:
             raise V3Error(INVALID_TOKEN)
         user, auth_revision = bearer
     else:
-        user = _certificate_name(caller)
+        user = certificate_name_of(caller)
         auth_revision = 0
         if user not in users.by_name:
             return V3Access(has_auth=True, sees_all=False, hidden_users=users.by_name)
@@ -180,16 +167,9 @@ async def _find_v2_access(caller: Caller, authorizer: Authorizer) -> V2Access:
     if not authorizer.store.peek_enabled():
         return V2Access()
     user = await authorizer.find_user(caller)
-    if user is None:
-        # As in the keys API, wrong credentials do not get the guest role.
-        name = ""
-        is_root = False
-        role_names = [] if caller.authorization else [GUEST]
-    else:
-        name = user.name
-        is_root = user.is_root
-        role_names = list(user.roles or ())
-    roles = tuple(filter(None, map(authorizer.store.find_permissions, role_names)))
+    name = "" if user is None else user.name
+    is_root = user is not None and user.is_root
+    roles = tuple(filter(None, map(authorizer.store.find_permissions, role_names_of(user, caller))))
     hidden_users = () if is_root else authorizer.store.peek_user_names()
     return V2Access(
         has_auth=True,

@@ -5,20 +5,16 @@ replicated, compacted and restored like keys. As in etcd, each lookup counts as 
 Source: spec/v2/auth.md sections 2 and 3.
 """
 
-import asyncio
 from collections.abc import Collection, Iterable
 from contextlib import closing
 from functools import lru_cache
-from typing import Final, NamedTuple, Protocol
+from typing import Final, NamedTuple
 
 from etcdpy.base.error_texts import KEY_NOT_FOUND
 from etcdpy.base.errors import EtcdError
-from etcdpy.cluster.apply.applier import ClientRequest
-from etcdpy.server.v2.auth import documents as auth_json
-from etcdpy.server.v2.auth import rules as auth_rules
-from etcdpy.server.v2.auth.rules import AuthError, Role, RolePermissions, User
-from etcdpy.tree.command import Command
-from etcdpy.tree.event import Event
+from etcdpy.server.access.v2 import documents as auth_json
+from etcdpy.server.access.v2 import rules as auth_rules
+from etcdpy.server.access.v2.rules import AuthError, Role, RolePermissions, User
 from etcdpy.tree.frozen_listing import FrozenListing
 from etcdpy.tree.node import Node, find_below
 from etcdpy.tree.reading import find_file
@@ -38,33 +34,6 @@ _READ_MAX = 4096
 _NAME_KEPT_MAX = 256
 
 
-class Storage(Protocol):
-    """The replicated tree: the part of `backend.Backend` that auth needs."""
-
-    tree: Tree  # read-only: use `propose` to change it
-
-    def now_ns(self) -> int:
-        """Return the wall clock, Unix nanoseconds."""
-
-    def propose(
-        self, command: Command, request: ClientRequest | None = None
-    ) -> asyncio.Future[Event]:
-        """Replicate and apply `command`. The future resolves to its event or its EtcdError.
-
-        If a leader change loses the command, it is sent again as long as `request` is awaited.
-
-        Raises: EtcdError TOO_MANY_REQUESTS if too many requests are pending, QUOTA_EXCEEDED if the
-            quota is exceeded.
-        """
-
-    def linearized(self) -> asyncio.Future[int]:
-        """Return a future that completes once the local tree has every write acknowledged so far.
-
-        The future fails with EtcdError RAFT_INTERNAL if this cannot be confirmed in time.
-        Raises: EtcdError TOO_MANY_REQUESTS if too many requests are pending.
-        """
-
-
 class StoredUser(NamedTuple):
     """One version of a user. Any change to the user gives it a new `modified_index`."""
 
@@ -80,8 +49,8 @@ class AuthStore:
     no user or role.
     """
 
-    def __init__(self, storage: Storage) -> None:
-        self._tree = storage.tree
+    def __init__(self, tree: Tree) -> None:
+        self._tree = tree
         self._read_user = lru_cache(_READ_MAX)(_read_user)
         self._read_role = lru_cache(_READ_MAX)(auth_json.read_role)
         self._read_permissions = lru_cache(_READ_MAX)(_read_permissions)
@@ -99,7 +68,11 @@ class AuthStore:
 
     def peek_enabled(self) -> bool:
         """Return whether auth is on, without counting a read in v2's store statistics."""
-        switch = find_below(self._tree.root, _ENABLED_NAMES)
+        root = self._tree.root
+        top = root.children
+        if top is not None and _AUTH_NAME not in top:  # as in `is_enabled`
+            return False
+        switch = find_below(root, _ENABLED_NAMES)
         return switch is not None and switch.value == b"true"
 
     def peek_user_names(self) -> Collection[bytes]:
@@ -108,6 +81,11 @@ class AuthStore:
         if directory is None:
             return ()
         return directory.children or ()
+
+    def peek_user(self, name: str) -> User | None:
+        """Return a user without counting a read, None if there is none of that name."""
+        file = self._peek(USERS, name)
+        return None if file is None else self._read_user(file.value)
 
     def find_user(self, name: str) -> StoredUser | None:
         """Return a user, None if there is none of that name."""

@@ -1,10 +1,6 @@
-"""Makes the authentication of one API protect the other API too.
+"""Keeps all but v2's root from the v3 methods, in the mode in which `V3_CALLS` demands that.
 
-The v2 and v3 APIs have separate users. While only one has authentication enabled, the other serves
-only the first one's root users. This module guards the v3 methods, and v2's `Authorizer` guards the
-v2 routes. Locks and elections consist of calls to the guarded methods.
-
-The checks run before a command is proposed, so they never change how a log entry is applied.
+Locks and elections consist of calls to the guarded methods.
 """
 
 import asyncio
@@ -14,6 +10,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 
+from etcdpy.base.api_warnings import ACTIVITY_PATH, API_STATUS_PATH
 from etcdpy.base.errors import EtcdError
 from etcdpy.base.tasks import spawn
 from etcdpy.http.grpc.calls import Call
@@ -24,22 +21,21 @@ from etcdpy.http.messages.wire import Caller
 from etcdpy.pb.errors import PERMISSION_DENIED, V2_ROOT_NEEDED, V3Error
 from etcdpy.pb.generated import rpc_pb2
 from etcdpy.pb.requests import read_range
-from etcdpy.pb.snapshot_v2 import V2_AUTHORIZATION
 from etcdpy.pb.wire import MalformedError
-from etcdpy.server.member.snapshot_access import SnapshotAccess
-from etcdpy.server.v2.auth.access import read_basic
-from etcdpy.server.v2.backend import Backend
-from etcdpy.server.v3.auth.root_check import RootCheck
+from etcdpy.server.access.checks import v2_caller
+from etcdpy.server.access.policy import V2_ROOT, V3_CALLS
+from etcdpy.server.v3.backend import Backend
 from etcdpy.server.v3.errors import rpc_error_of
-from etcdpy.server.v3.maintenance.snapshot import Snapshot
 from etcdpy.server.v3.messages import parse, parse_with_password
+from etcdpy.server.v3.waiters import wait_for_read_index
 
 _ALARM: Final = b"/etcdserverpb.Maintenance/Alarm"
 _LOGIN: Final = b"/etcdserverpb.Auth/Authenticate"
 _RANGE: Final = b"/etcdserverpb.KV/Range"
-_SNAPSHOT: Final = b"/etcdserverpb.Maintenance/Snapshot"
 #: Every other method is guarded, so a new one is too.
 _OPEN: Final = (
+    ACTIVITY_PATH.encode(),  # it has its own rule, `REPORT`
+    API_STATUS_PATH.encode(),
     b"/etcdserverpb.Auth/AuthStatus",
     b"/etcdserverpb.Cluster/MemberList",
     b"/etcdserverpb.Maintenance/Status",
@@ -59,29 +55,15 @@ _ADMINISTRATION: Final = (
 _HEALTH_KEY: Final = b"health"
 
 
-def guard_both_apis(v2: Backend, v3: RootCheck, methods: dict[bytes, Method]) -> None:
-    """Connect the two APIs: v2's routes consult `v3`, and the `methods` consult `v2`."""
-    v2.authorizer.v3_root = v3
-    snapshot = methods[_SNAPSHOT]
-    assert isinstance(snapshot, Snapshot)
-    snapshot.v2 = SnapshotAccess(v2, v3, v2_caller)
-    for path in methods.keys() - _OPEN:
-        method = methods[path]
-        if path == _LOGIN:
-            methods[path] = _V2RootLogin(method, v2, v3)
-        elif method.is_stream:
-            methods[path] = _StreamNeedsV2Root(method, v2, v3)
-        else:
-            methods[path] = _NeedsV2Root(method, v2, v3)
-
-
-def v2_caller(call: Call) -> Caller:
-    """Return the v2 credentials of a gRPC call."""
-    header = dict(call.head.metadata).get(V2_AUTHORIZATION) or call.head.token or b""
-    # A token of the v3 API must not hide a client certificate.
-    return Caller(
-        header if read_basic(header) else b"", call.certificate_names, CallRequester(call)
-    )
+def require_v2_root(backend: Backend, path: bytes, method: Method) -> Method:
+    """Return the method with the guard that it needs, if any."""
+    if path in _OPEN:
+        return method
+    if path == _LOGIN:
+        return _V2RootLogin(method, backend)
+    if method.is_stream:
+        return _StreamNeedsV2Root(method, backend)
+    return _NeedsV2Root(method, backend)
 
 
 def _lists_alarms(call: Call, message: bytes) -> bool:
@@ -104,18 +86,17 @@ class _Check:
 class _NeedsV2Root(Method):
     """Wraps a method, whose messages then need v2's root user while only v2 has authentication."""
 
-    def __init__(self, method: Method, v2: Backend, v3: RootCheck) -> None:
+    def __init__(self, method: Method, backend: Backend) -> None:
         self.is_endless = method.is_endless
         self.may_block = method.may_block
         self._method = method
-        self._v2 = v2
-        self._v3 = v3
-        self._has_v2_auth = v2.authorizer.store.peek_enabled  # every request calls this
+        self._backend = backend
+        self._mode = backend.access.policy.mode  # every request calls this
         self._checks: dict[Call, _Check] = {}
 
     def on_message(self, call: Call, message: bytes) -> None:
         """Pass the message on, after checking the caller if that is needed."""
-        if self._has_v2_auth() and not self._v3.is_enabled() and not _lists_alarms(call, message):
+        if V3_CALLS[self._mode()] is V2_ROOT and not _lists_alarms(call, message):
             call.pause_reading()
             self._checks[call] = _Check(spawn(self._check(call, message), "v2 root check"))
         else:
@@ -173,8 +154,8 @@ class _NeedsV2Root(Method):
         if not caller.authorization and not caller.certificate_names:
             return False
         if call.head.path.startswith(_ADMINISTRATION):
-            await self._v2.linearized()
-        return await self._v2.authorizer.is_root(caller, call.head.path)
+            await wait_for_read_index(self._backend)
+        return await self._backend.access.is_v2_root(call)
 
     async def _find_denial(self, call: Call, message: bytes) -> V3Error:
         """Return the error for another caller. Raises: EtcdError if a read has no quorum."""
@@ -183,7 +164,7 @@ class _NeedsV2Root(Method):
                 request = read_range(message)
                 # Health checks take the denial of a read as proof that there is a quorum.
                 if not request.serializable:
-                    await self._v2.linearized()
+                    await wait_for_read_index(self._backend)
                 if request.key == _HEALTH_KEY:
                     return V3Error(PERMISSION_DENIED)
         return V3Error(V2_ROOT_NEEDED)
@@ -208,11 +189,11 @@ class _V2RootLogin(_NeedsV2Root):
     async def _admit(self, call: Call, message: bytes) -> bool:
         """Respond to v2's root. The wrapped method tells others that v3 has no authentication."""
         # The client may have just enabled v3's authentication through another member.
-        await self._v2.linearized()
+        await wait_for_read_index(self._backend)
         header = _basic_header_of(message)
-        if self._v3.is_enabled() or not header:
+        if self._backend.access.v3.users.is_enabled or not header:
             return True
-        authorizer = self._v2.authorizer
+        authorizer = self._backend.access.v2
         if await authorizer.is_root(Caller(header, (), CallRequester(call)), call.head.path):
             call.reply(rpc_pb2.AuthenticateResponse(token=header.decode()).SerializeToString())
             return False
