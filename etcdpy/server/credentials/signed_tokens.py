@@ -3,13 +3,16 @@
 A token is valid on every member that has the key, until it expires or any user, role or permission
 changes. A member also rejects the tokens of the logouts that it has applied since its start.
 
+As in etcd, only requests for keys notice such a change. A token therefore has the extra claim
+`since`, which ends it for all requests when its user gets another password or is created again.
+
 Source: spec/v3/auth.md section 3.
 """
 
 import json
 import math
 import time
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from typing import Any, Final
 
 from etcdpy.mvcc.auth.users import Login
@@ -32,12 +35,17 @@ class SignedTokens:
         private_key: bytes,
         public_key: bytes,
         ttl_s: float | None,
+        find_since: Callable[[bytes], int] = lambda _: 0,
     ) -> None:
-        """`ttl_s` is the lifetime of a token. Raises: ConfigError if a key is invalid."""
+        """`ttl_s` is the lifetime of a token. Raises: ConfigError if a key is invalid.
+
+        `find_since` returns the index of the entry that set a user's password, or 0.
+        """
         from etcdpy.server.credentials.jws import Signer  # noqa: PLC0415 - slow to load
 
         self._signer = Signer(algorithm, private_key, public_key)
         self._ttl_s = TOKEN_TTL_S if ttl_s is None else ttl_s
+        self._find_since = find_since
         # The payloads of the tokens that a logout has ended, and when they expire anyway.
         self._ended: dict[bytes, float] = {}
 
@@ -46,8 +54,9 @@ class SignedTokens:
         if not self._signer.can_sign:
             raise VerifyOnlyError
         expires_s = int(time.time() + self._ttl_s)
+        since = self._find_since(user)
         # Two logins within a second have the same payload, and the first may have logged out.
-        while (payload := _payload_of(user, auth_revision, expires_s)) in self._ended:
+        while (payload := _payload_of(user, auth_revision, since, expires_s)) in self._ended:
             expires_s += 1
         return self._signer.sign(payload)
 
@@ -68,7 +77,10 @@ class SignedTokens:
             return None
         if not 0 < revision < _REVISION_MAX:  # not a valid auth revision
             return None
-        return TokenIdentity(user.encode(), int(revision))
+        # Other issuers omit the claim. A higher one is from a member that is ahead of this one.
+        since = claims.get("since")
+        is_outdated = isinstance(since, int) and since < self._find_since(user.encode())
+        return None if is_outdated else TokenIdentity(user.encode(), int(revision))
 
     def peek(self, token: bytes) -> bytes:
         """Return the user of a valid token, else b""."""
@@ -91,8 +103,13 @@ class SignedTokens:
         self._ended = {payload: end_s for payload, end_s in self._ended.items() if end_s > now_s}
 
 
-def _payload_of(user: bytes, auth_revision: int, expires_s: int) -> bytes:
-    claims = {"exp": expires_s, "revision": auth_revision, "username": user.decode()}
+def _payload_of(user: bytes, auth_revision: int, since: int, expires_s: int) -> bytes:
+    claims = {
+        "exp": expires_s,
+        "revision": auth_revision,
+        "since": since,
+        "username": user.decode(),
+    }
     return json.dumps(claims, separators=(",", ":")).encode()
 
 

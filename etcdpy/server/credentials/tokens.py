@@ -56,7 +56,12 @@ def open_tokens(
     public_key = _read(options.public_key)
     if not private_key and (not public_key or options.sign_method.startswith("HS")):
         raise StartFailedError("auth: missing key data")
-    tokens = SignedTokens(options.sign_method, private_key, public_key, options.ttl_s)
+
+    def find_since(name: bytes) -> int:
+        user = kv_machine.store.users.by_name.get(name)
+        return 0 if user is None else user.since
+
+    tokens = SignedTokens(options.sign_method, private_key, public_key, options.ttl_s, find_since)
     kv_machine.on_logins = tokens.on_logins
     return tokens
 

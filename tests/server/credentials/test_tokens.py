@@ -123,7 +123,7 @@ def test_any_member_with_the_key_can_verify_a_signed_token(algorithm: str) -> No
     token = tokens.sign(b"b\xc3\xb6b", 7)
     assert tokens.find(token.encode()) == TokenIdentity(b"b\xc3\xb6b", 7)
     claims = jwt.decode(token, options={"verify_signature": False})
-    assert set(claims) == {"exp", "revision", "username"}
+    assert set(claims) == {"exp", "revision", "since", "username"}
     assert 295 <= claims["exp"] - time.time() <= 300
     assert tokens.find(token[:-9].encode()) is None
     if public:
@@ -151,6 +151,13 @@ def test_an_incomplete_or_expired_token_is_invalid(claims: dict[str, Any]) -> No
     assert (
         tokens.find(jwt.encode(claims, jwt.Key.load(SECRET[0], "HS256"), "HS256").encode()) is None
     )
+
+
+@pytest.mark.parametrize(("since", "is_valid"), [(4, True), (5, True), (6, False)])
+def test_a_signed_token_ends_with_its_password(since: int, is_valid: bool) -> None:
+    token = SignedTokens("HS256", *SECRET, None, lambda _: 5).sign(b"bob", 7)
+    verifier = SignedTokens("HS256", *SECRET, None, lambda _: since)
+    assert (verifier.find(token.encode()) is not None) == is_valid
 
 
 def test_a_token_of_another_algorithm_is_invalid() -> None:
