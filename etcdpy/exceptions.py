@@ -29,7 +29,8 @@ class RequestError(Error):
     """A request failed.
 
     `code` is the name of the gRPC status code, such as "UNAVAILABLE". `may_have_applied` is true if
-    the request is a write whose outcome is unknown: read the key to find out.
+    the request is a write that may have been applied, or may still be, even after you have read the
+    key. Repeat it only if it is conditional, or if applying it twice does no harm.
     """
 
     def __init__(self, message: str, *, code: str = "UNKNOWN", may_have_applied: bool = False):

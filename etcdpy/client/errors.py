@@ -16,7 +16,9 @@ from etcdpy.pb import errors
 _CODE_NAMES: Final = {code: name for name, code in vars(Code).items() if name.isupper()}
 _TOO_LARGE: Final = "message larger than max"
 _SMALLER: Final = "Send less data, or raise the server's --max-request-bytes (1.5 MiB by default)."
-_UNKNOWN_OUTCOME: Final = "The write may have been applied; read before you repeat it."
+_UNKNOWN_OUTCOME: Final = (
+    "The write may have been applied, or may still be; repeat it only if applying it twice is safe."
+)
 _LOG_IN: Final = "Pass a valid user= and password= to the client."
 
 #: The exception and the advice for a status whose text contains the key. The first match counts.
