@@ -48,6 +48,7 @@ class Command(NamedTuple):
     run: Callable[[Invocation], int]
     takes_member_flags: bool = False
     failure_code: int = 1
+    is_read_only: bool = False  # if not, none of `flags` may be empty or have two values
 
 
 def run(command: Command, words: Sequence[str], load: LoadConfig) -> int:
@@ -102,6 +103,8 @@ def _parse(command: Command, words: list[str], load: LoadConfig) -> Invocation:
             arguments = parser.parse(rest, options.store)
     except FlagError as error:
         raise UsageError(str(error)) from None
+    if not command.is_read_only and (mistake := options.find_mistake(command.flags)):
+        raise UsageError(mistake)
     count = len(command.argument_name.split())
     if command.argument_name.endswith("...]"):
         count = max(count - 1, len(arguments))

@@ -4,13 +4,15 @@
 """
 
 from collections.abc import Callable, Sequence
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from etcdpy.base.go.durations import format_duration, parse_duration_ns
 from etcdpy.base.go.flag_syntax import PflagParser
 from etcdpy.base.go.strconv import parse_bool, parse_int
 
 Value = bool | int | str | tuple[str, ...]
+#: Follows the name of a flag or an argument in an error.
+EMPTY: Final = "is empty, as it is if a variable is not set"
 
 
 class Flag(NamedTuple):
@@ -28,6 +30,8 @@ class Flag(NamedTuple):
     parser: Callable[[str], Any] | None = None  # raises ValueError with the reason
     value_name: str = ""  # stands for the value in the help of an offline command
     field: str = ""  # of a proxy's settings, which receives the value
+    #: Whether an empty value means "none", as for a password. If not, it is a mistake.
+    may_be_empty: bool = False
 
     @property
     def is_boolean(self) -> bool:
@@ -61,6 +65,7 @@ class Options:
     def __init__(self, flags: Sequence[Flag]) -> None:
         self.flags = {flag.name: flag for flag in flags}
         self.given: dict[str, Any] = {}
+        self._mistakes: dict[str, str] = {}  # by flag
 
     def set(self, flag: Flag, text: str) -> None:
         """Set a flag from a variable or a context. Raises: FlagError."""
@@ -68,11 +73,28 @@ class Options:
 
     def store(self, name: str, text: str) -> None:
         """Parse and store a flag's value; a list flag accumulates. Raises: ValueError."""
+        self.add(name, text, self.flags[name].parse(text))
+
+    def add(self, name: str, text: str, value: Any) -> None:
+        """Store the value that the caller has parsed from `text`."""
         flag = self.flags[name]
-        value = flag.parse(text)
         if isinstance(flag.default, tuple):
             value = (*self.given.get(name, ()), *value)
+        elif self.given.get(name, value) != value:
+            self._mistakes[name] = "is given twice, with different values"
+        if not text and not flag.may_be_empty:
+            self._mistakes[name] = EMPTY
         self.given[name] = value
+
+    def find_mistake(self, flags: Sequence[Flag]) -> str:
+        """Describe the first of `flags` that was empty or had two values, or return "".
+
+        Global flags do not belong in `flags`: an alias often has them, and the user overrides them.
+        """
+        for flag in flags:
+            if flag.name in self._mistakes:
+                return f"--{flag.name} {self._mistakes[flag.name]}"
+        return ""
 
     def value(self, name: str) -> Any:
         """Return a flag's value, or its default if it was not given."""

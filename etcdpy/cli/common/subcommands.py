@@ -19,6 +19,7 @@ from etcdpy.base.go.flag_syntax import FlagError, PflagParser, UnknownFlagError
 from etcdpy.base.go.strconv import parse_bool, parse_int
 from etcdpy.base.system.journal import print_failure
 from etcdpy.cli.common.flags import Flag, Options, parser_of
+from etcdpy.cli.common.unknown_commands import describe_unknown
 from etcdpy.server.settings.definitions import parse_uint32
 from etcdpy.server.settings.sources import HelpRequested, UsageError
 
@@ -58,12 +59,15 @@ class Subcommand:
     def run(self, arguments: Sequence[str], start: Callable[[dict[str, Any]], int]) -> int:
         """Parse the arguments after the command's name, call `start` and return the exit code."""
         words = list(arguments)
-        is_start = _take_start(words)
+        word = _take_subcommand(words)
+        is_start = word == "start"
         usage = self._usage(is_start)
         try:
             values = parse_flags(words, self.flags if is_start else {})
             if is_start:
                 return start(values)
+            if word is not None and word != "help":
+                raise UsageError(describe_unknown(f"etcdpy {self.name}", word, ["start"]))
         except HelpRequested:
             pass
         except UsageError as error:
@@ -89,10 +93,10 @@ Use "etcdpy {self.name} [command] --help" for more information about a command.
 """
 
 
-def _take_start(words: list[str]) -> bool:
-    """Remove the first positional argument, and return whether it is `start`."""
+def _take_subcommand(words: list[str]) -> str | None:
+    """Remove and return the first positional argument, if there is one."""
     position = next(PflagParser({}, {}).argument_positions(words), None)
-    return position is not None and words.pop(position) == "start"
+    return None if position is None else words.pop(position)
 
 
 def parse_flags(words: Sequence[str], flags: Mapping[str, Flag]) -> dict[str, Any]:

@@ -13,6 +13,7 @@ NOT_FOUND: Final = 6
 LOCK_HELD: Final = 75
 BAD_ARGUMENTS: Final = 128
 
+PUT_NEEDS_VALUE: Final = "put command needs 1 argument and input from stdin or 2 arguments"
 UNKNOWN_RESULT: Final = (
     "the result is unknown: the write may have been applied, so check before you repeat it"
 )

@@ -14,6 +14,7 @@ from etcdpy.base.go.durations import NS_PER_S
 from etcdpy.base.go.flag_syntax import FlagError
 from etcdpy.base.go.gotext import go_quote
 from etcdpy.cli.common.flags import Flag, parse_flags, strip_flags
+from etcdpy.cli.common.unknown_commands import describe_unknown, find_similar, format_suggestions
 from etcdpy.cli.etcdctl.commands.dispatch import load_handler
 from etcdpy.cli.etcdctl.commands.shell.examples import ETCDUTL_EXAMPLES, indent
 from etcdpy.cli.etcdctl.commands.shell.version import API_VERSION, VERSION
@@ -21,6 +22,7 @@ from etcdpy.cli.etcdctl.commands.storage.file_lock import lock_timeout_s
 from etcdpy.cli.etcdctl.errors import ArgumentsError, CtlError
 from etcdpy.cli.etcdctl.invocation import Invocation
 from etcdpy.cli.etcdctl.output.formats import Output
+from etcdpy.cli.etcdctl.parsing import mistakes
 from etcdpy.cli.etcdctl.parsing.command import Command
 from etcdpy.cli.etcdctl.parsing.command_table import COMMANDS as CTL_COMMANDS
 from etcdpy.cli.etcdctl.parsing.command_table import HELP
@@ -29,7 +31,9 @@ from etcdpy.cli.etcdctl.runner import run_main
 _CTL_COMMANDS_BY_NAME: Final = {command.name: command for command in CTL_COMMANDS}
 _FORMAT: Final = Flag("write-out", "simple", "output format: fields, json, simple or table", "w")
 _DATA_DIR: Final = Flag("data-dir", "", "data directory of a stopped member")
-_WAL_DIR: Final = Flag("wal-dir", "", "WAL directory, if outside the data directory")
+_WAL_DIR: Final = Flag(
+    "wal-dir", "", "WAL directory, if outside the data directory", may_be_empty=True
+)
 _TIMEOUT: Final = Flag(
     "timeout", 10 * NS_PER_S, "time to wait for a file lock; 0 means no limit", is_duration=True
 )
@@ -37,14 +41,15 @@ _TIMEOUT: Final = Flag(
 COMMANDS: Final = (
     Command("backup", "", "Copy the data directory of a stopped member", "etcdutl.backup", (
         Flag("backup-dir", "", "destination directory of the backup"),
-        Flag("backup-wal-dir", "", "destination of the WAL, if outside the backup directory"),
+        Flag("backup-wal-dir", "", "destination of the WAL, if outside the backup directory",
+             may_be_empty=True),
         _DATA_DIR,
         _WAL_DIR,
         Flag("with-v3", True, "has no effect: the backup always includes the v3 data"),
     )),
     Command("check", "", "Check properties of a data directory"),
     Command("check v2store", "", "Fail if the v2 store holds keys, users or roles",
-            "storage.v2_store_check.check", (_DATA_DIR, _WAL_DIR)),
+            "storage.v2_store_check.check", (_DATA_DIR, _WAL_DIR), is_read_only=True),
     *(
         command._replace(handler="etcdutl.complete" if command.handler else "")
         for command in CTL_COMMANDS
@@ -55,7 +60,7 @@ COMMANDS: Final = (
     Command("hashkv", "<filename>", "Print the hash of the key-value history in a snapshot",
             "storage.snapshot_hash.hashkv", (
         Flag("rev", 0, "last revision to hash; 0 means the latest"),
-    )),
+    ), is_read_only=True),
     Command("migrate", "", "Explain why etcdpy data needs no migration", "etcdutl.migrate", (
         _DATA_DIR,
         Flag("force", False, "has no effect: there is no storage version to override"),
@@ -64,9 +69,10 @@ COMMANDS: Final = (
     Command("snapshot", "", "Inspect and restore snapshot files"),
     _CTL_COMMANDS_BY_NAME["snapshot restore"]._replace(handler="etcdutl.restore"),
     Command("snapshot save", "<filename>", "Not available here: use `etcdctl snapshot save`",
-            "etcdutl.reject_save"),
+            "etcdutl.reject_save", is_read_only=True),
     _CTL_COMMANDS_BY_NAME["snapshot status"]._replace(handler="storage.snapshot.show_status"),
-    Command("version", "", "Print the version of etcdutl", "etcdutl.show_version"),
+    Command("version", "", "Print the version of etcdutl", "etcdutl.show_version",
+            is_read_only=True),
 )  # fmt: skip
 ROOT: Final = Command(
     "",
@@ -108,6 +114,9 @@ def run(words: Sequence[str]) -> int:
         subcommand = _find_subcommand(command, typed[0])
         if subcommand is None and command is ROOT:
             text = f"unknown command {go_quote(typed[0])} for {go_quote(_NAME)}"
+            names = [subcommand.name for subcommand in _subcommands_of(ROOT)]
+            if similar := find_similar(typed[0], names):
+                text += format_suggestions(similar)
             print(f"Error: {text}\nRun '{_NAME} --help' for usage.", file=sys.stderr)
             raise CtlError(text)
         if subcommand is None:
@@ -118,11 +127,15 @@ def run(words: Sequence[str]) -> int:
         options, arguments = parse_flags(left, _flags_of(command))
     except FlagError as error:
         raise _usage_error(command, str(error)) from None
+    if not command.handler and arguments and arguments[0] != "help":
+        names = [subcommand.last_word for subcommand in _subcommands_of(command)]
+        raise CtlError(describe_unknown(f"{_NAME} {command.name}".rstrip(), arguments[0], names))
     if options.is_on("help") or not command.handler:
         print(f"{command.summary}\n\n{_usage(command)}")
         return 0
     if missing := [name for name in _REQUIRED.get(command.name, ()) if name not in options.given]:
         raise _usage_error(command, f"required flag(s) {', '.join(map(go_quote, missing))} not set")
+    mistakes.check(command, options, arguments)
     _load_handler(command.handler)(OfflineInvocation(command, options, arguments, left))
     return 0
 

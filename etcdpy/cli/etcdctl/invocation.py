@@ -14,7 +14,7 @@ from etcdpy.base.go.durations import NS_PER_S
 from etcdpy.base.go.flag_syntax import FlagError
 from etcdpy.base.go.gojson.writer import quote
 from etcdpy.base.variables import CLIENT_PASSWORD, find_leftover, read_client_password, show_unknown
-from etcdpy.cli.common.flags import Options
+from etcdpy.cli.common.flags import EMPTY, Options
 from etcdpy.cli.etcdctl.client.connection import Client, SecurityConfig
 from etcdpy.cli.etcdctl.errors import NO_CONNECTION, ArgumentsError, CtlError
 from etcdpy.cli.etcdctl.output.formats import Output
@@ -51,11 +51,12 @@ class Invocation:
         reached_states = {client.was_reached for client in self._clients}
         return False in reached_states and True not in reached_states
 
-    def require_arguments(self, count_min: int, count_max: int | None, message: str) -> list[str]:
-        """Return the arguments after checking their number. Raises: ArgumentsError(message)."""
-        if len(self.arguments) < count_min or (
-            count_max is not None and len(self.arguments) > count_max
-        ):
+    def require_arguments(self, count_min: int, count_max: int, message: str) -> list[str]:
+        """Return a read-only command's arguments. Raises: ArgumentsError(message).
+
+        The other commands get only as many as their row in the table names.
+        """
+        if not count_min <= len(self.arguments) <= count_max:
             raise ArgumentsError(message)
         return self.arguments
 
@@ -129,6 +130,10 @@ class Invocation:
         _ = self.output  # applies the environment variables
         endpoints = self.options.value("endpoints")
         assert isinstance(endpoints, tuple)
+        if not self.discovered_endpoints and "endpoints" not in self.options.given:
+            for name in ("context", "discovery-srv"):
+                if self.options.given.get(name) == "":  # the default is not the cluster meant
+                    raise ArgumentsError(f"--{name} {EMPTY}, and no endpoint is given")
         return self.discovered_endpoints or list(endpoints)
 
     @cached_property

@@ -250,6 +250,7 @@ COMMAND: Final = Command(
             "Back up continuously to this directory, which all machines must share, or to"
             " s3://bucket/prefix. An empty value turns the backup off.",
             value_name="URL",
+            may_be_empty=True,
         ),
         Flag(
             "mail-to",
@@ -257,12 +258,14 @@ COMMAND: Final = Command(
             "Let cron check the cluster from every machine, and mail problems to this address."
             " Separate several by commas. An empty value turns the check off.",
             value_name="ADDRESS",
+            may_be_empty=True,
         ),
         Flag(
             "accept",
             None,
             "Send no mail for these warnings, such as learner,old-data. This replaces the list.",
             value_name="NAMES",
+            may_be_empty=True,
         ),
         Flag("client-cert-auth", False, "Accept only clients that have a certificate."),
         Flag(

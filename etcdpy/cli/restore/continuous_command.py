@@ -133,6 +133,7 @@ KEY_FILE_FLAG = Flag(
     None,
     "The file with the key that the backup is encrypted with.",
     value_name="FILE",
+    may_be_empty=True,
 )
 
 COMMAND: Final = Command(
@@ -174,6 +175,7 @@ COMMAND: Final = Command(
             "The timeline to restore, if several fit. etcdpy backup list shows them.",
             parser=parse_timeline,
             value_name="ID",
+            may_be_empty=True,
         ),
         Flag(
             "new-revision",

@@ -161,4 +161,5 @@ COMMAND: Final = Command(
         ),
     ),
     run=_run,
+    is_read_only=True,
 )

@@ -256,4 +256,5 @@ COMMAND: Final = Command(
         KEY_FILE_FLAG,
     ),
     run=_run,
+    is_read_only=True,
 )

@@ -94,8 +94,10 @@ def suggest(accidents: list[Accident], typed: str, url: str, flags: list[str]) -
 
 def _needs_prefix_flag(accident: Accident, prefix: str) -> bool:
     """Return whether `restore` would miss keys if it took the prefix for a key or a directory."""
-    if accident.api == "v2" or not prefix or prefix.endswith("/"):
+    if accident.api == "v2" or prefix.endswith("/"):
         return False
+    if not prefix:  # `restore` takes that for all keys only with the flag
+        return True
     return not os.fsencode(prefix) == accident.lowest == accident.highest
 
 

@@ -221,7 +221,13 @@ COMMAND: Final = Command(
             "State that the lost data did not enable authentication. Without this flag, an API"
             " whose authentication may have been enabled is locked with a new root password.",
         ),
-        Flag("wal-dir", "", "The member's --wal-dir, if it has one.", value_name="DIR"),
+        Flag(
+            "wal-dir",
+            "",
+            "The member's --wal-dir, if it has one.",
+            value_name="DIR",
+            may_be_empty=True,
+        ),
     ),
     _run,
     failure_code=FAILED,

@@ -173,4 +173,5 @@ COMMAND: Final = Command(
     ),
     _run,
     failure_code=UNCHECKED,
+    is_read_only=True,
 )

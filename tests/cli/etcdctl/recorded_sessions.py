@@ -23,11 +23,25 @@ RELAXED = {
     *(("global_flags", step) for step in (28, 29)),
     *(("alarm_defrag_snapshot", step) for step in (49, 58)),
 }
-#: Steps that give a new user an empty password, which ours rejects, and their replacements.
-WITHOUT_PASSWORD = {
+#: Steps with an empty password or surplus words, which ours rejects, and their replacements.
+REPLACED = {
+    ("put_get", 43): ["put", "foo", "a"],
     ("auth", 16): ["user", "add", "dave", "--no-password"],
     ("auth", 94): ["user", "add", "iris", "--no-password"],
 }
+#: Steps with a mistake that ours reports itself, and the exit code.
+MISTYPED = {
+    # An unknown subcommand
+    **dict.fromkeys([("global_flags", 62), ("global_flags", 78), ("endpoint", 24)], 1),
+    **dict.fromkeys([("alarm_defrag_snapshot", 38), ("alarm_defrag_snapshot", 69)], 1),
+    ("help", 57): 1,
+    # A surplus argument
+    **dict.fromkeys([("alarm_defrag_snapshot", 13), ("check", 3)], 128),
+    # An empty key
+    **dict.fromkeys([("put_get", 32), ("del", 39), ("del", 41)], 128),
+}
+#: Steps in which ours omits etcd's first notice: of a delay in 3.6, or before a usage error.
+WITHOUT_NOTICE = {("del", 22), ("alarm_defrag_snapshot", 29)}
 #: Steps in which no server is reachable. The recorded exit code is 1, and ours is 2.
 UNREACHED = {
     *(("endpoint", step) for step in (28, 32, 33, 35, 36, 37, 38, 40)),

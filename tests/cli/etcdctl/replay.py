@@ -18,11 +18,13 @@ from etcdpy.cli.etcdctl import etcdutl
 from etcdpy.cli.etcdctl.errors import NO_CONNECTION
 from tests.cli.etcdctl.in_process import run
 from tests.cli.etcdctl.recorded_sessions import (
+    MISTYPED,
     REJECTED,
     RELAXED,
+    REPLACED,
     SHADOWED,
     UNREACHED,
-    WITHOUT_PASSWORD,
+    WITHOUT_NOTICE,
 )
 from tests.conformance.v3.etcdctl import LONG_RUN_S, Player, differences, expected, read_steps
 from tests.harness import commands
@@ -101,6 +103,10 @@ def _allow_for_our_etcdctl(step_id: StepId, wanted: Step, result: Step) -> None:
         wanted["rc"] = NO_CONNECTION
     if step_id in SHADOWED:
         wanted |= {"rc": 0, "stderr": "", "stdout": result["stdout"]}
+    if step_id in MISTYPED:
+        wanted |= {"rc": MISTYPED[step_id], "stderr": result["stderr"], "stdout": ""}
+    if step_id in WITHOUT_NOTICE:
+        wanted["stderr"] = wanted["stderr"].partition("\n")[2].lstrip()
     if step_id in RELAXED:
         wanted |= {"rc": 0, "stderr": result["stderr"], "stdout": result["stdout"]}
     if result.get("stderr", "").startswith("Error: EOF: the input ended in the "):
@@ -148,8 +154,8 @@ def replay(
                 continue
             step_id = (session, step["step"])
             wanted = expected(step, edition) | changes(step_id)
-            if ctl == OURS and step_id in WITHOUT_PASSWORD:
-                result = player.play(step | {"args": WITHOUT_PASSWORD[step_id]})
+            if ctl == OURS and step_id in REPLACED:
+                result = player.play(step | {"args": REPLACED[step_id]})
             else:
                 result = player.play(step)
             if ctl == OURS:

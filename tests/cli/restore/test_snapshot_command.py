@@ -16,7 +16,7 @@ from etcdpy.server.settings.sources import UsageError
         ("db --skip-hash-check=false", True, None, ""),
         ("db --bump-revision 0", True, 0, ""),
         ("db --bump-revision 5 --name a --mark-compacted", True, 5, "--name a"),
-        ("db --bump-revision=x --bump-revision=7 --mark-compacted", True, 7, ""),
+        ("db --bump-revision=7 --mark-compacted", True, 7, ""),
         ("db -skip-hash-check", True, None, "-skip-hash-check"),
     ],
 )
@@ -28,7 +28,7 @@ def test_the_flags_are_split(line: str, is_checked: bool, bump: int | None, rest
 @pytest.mark.parametrize(
     ("line", "message"),
     [
-        ("--bump-revision", "requires the path"),
+        ("--bump-revision", "takes a number"),
         ("--name a db", "requires the path"),
         ("db --bump-revision", "--bump-revision takes a number"),
         ("db --mark-compacted=x", "--mark-compacted take true or false"),

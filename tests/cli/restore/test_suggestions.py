@@ -71,7 +71,10 @@ class App:
     def delete(self, names):
         for name in names.split(" "):
             flags = ["--recursive" if self.api == 2 else "--prefix"] * name.endswith("/")
-            self.ctl("rm" if self.api == 2 else "del", *flags, f"@/{name}")
+            if self.api == 2:
+                self.ctl("rm", *flags, f"@/{name}".removesuffix("/"))
+            else:
+                self.ctl("del", *flags, f"@/{name}")
 
     def get(self, names):
         flags = ["--print-value-only"] * (self.api == 3)

@@ -42,7 +42,7 @@ def test_arguments_after_two_dashes_are_not_flags(started: list[Settings]) -> No
     assert started == [Settings()]
 
 
-@pytest.mark.parametrize("args", [[], ["stop"], ["--help"], ["-h"]])
+@pytest.mark.parametrize("args", [[], ["help"], ["--help"], ["-h"]])
 def test_without_a_subcommand_the_help_is_shown(
     started: list[Settings], capsys: pytest.CaptureFixture[str], args: list[str]
 ) -> None:

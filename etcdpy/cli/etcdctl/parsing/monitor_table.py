@@ -19,7 +19,7 @@ MONITORING: Final = (
         Flag("accept", (), "names of the warnings that --check ignores, such as learner"),
         Flag("check", False, "list problems; exit with 0 (OK), 1 (warning), 2 (critical) or 3"),
         _V2_USER,
-    )),
+    ), is_read_only=True),
     Command("top", "[options]", "Show the members and the busiest clients and key prefixes, live",
             "top.command.top", (
         Flag("count", 0, "print this many reports instead of the live screen; 0 means no end"),
@@ -29,5 +29,5 @@ MONITORING: Final = (
         Flag("sort", "requests", "sort by requests, writes, bytes, time, watchers or limited"),
         Flag("until", "", "end the period of --since at this age or time instead of now"),
         _V2_USER,
-    )),
+    ), is_read_only=True),
 )  # fmt: skip

@@ -8,10 +8,11 @@ from collections.abc import Callable, Sequence
 
 from etcdpy.base.go.flag_syntax import FlagError
 from etcdpy.cli.etcdctl.errors import FAILED, CtlError
+from etcdpy.cli.etcdctl.parsing import mistakes
 from etcdpy.cli.etcdctl.parsing.command import Command
 from etcdpy.cli.etcdctl.runner import run_main
 from etcdpy.cli.etcdctl.v2.client import RequestError
-from etcdpy.cli.etcdctl.v2.command_table import HELP, ROOT, find_subcommand
+from etcdpy.cli.etcdctl.v2.command_table import HELP, ROOT, find_subcommand, subcommands_of
 from etcdpy.cli.etcdctl.v2.flags import in_order, parse
 from etcdpy.cli.etcdctl.v2.invocation import Invocation
 
@@ -59,6 +60,7 @@ def _run(words: Sequence[str]) -> int:
         subcommand = find_subcommand(command, rest[0])
         if subcommand is None:
             hint = _v3_hint(rest[0]) if command is ROOT else ""
+            hint = hint or _suggest(command, rest[0])
             raise CtlError(f"No help topic for '{rest[0]}'{hint}", _UNKNOWN)
         command = subcommand
         rest = rest[1:]
@@ -72,8 +74,17 @@ def _run(words: Sequence[str]) -> int:
         return _usage_error(command, f"Incorrect Usage: {error}", error)
     if options.is_on("help"):
         return _show_help(command)
+    mistakes.check(command, options, arguments, api=2)
     code = load_handler(command.handler)(Invocation(settings, options, arguments))
     return code or 0
+
+
+def _suggest(group: Command, word: str) -> str:
+    """Return further lines for the error, with the commands that `word` may stand for."""
+    from etcdpy.cli.common.unknown_commands import describe_unknown
+
+    names = [command.last_word for command in subcommands_of(group)]
+    return "\n" + describe_unknown(f"etcdctl {group.name}".rstrip(), word, names)
 
 
 def _v3_hint(word: str) -> str:

@@ -79,8 +79,6 @@ def list_members(invocation: Invocation) -> None:
 
 def add(invocation: Invocation) -> None:
     """Add a member and print the environment variables to start it with."""
-    if len(invocation.arguments) != 2:
-        raise CtlError("Provide a name and a single member peerURL")
     name, url = invocation.arguments
     client = invocation.client
     new_id = request_api(client, "POST", "members", {"peerURLs": _urls(url)})["id"]
@@ -96,8 +94,6 @@ def add(invocation: Invocation) -> None:
 
 def remove(invocation: Invocation) -> None:
     """Remove a member."""
-    if len(invocation.arguments) != 1:
-        raise CtlError("Provide a single member ID")
     (id_,) = invocation.arguments
     client = invocation.client
     members = _members_of(client)
@@ -116,9 +112,6 @@ def remove(invocation: Invocation) -> None:
 
 def update(invocation: Invocation) -> None:
     """Update a member's peer URLs."""
-    if len(invocation.arguments) != 2:
-        example = "(0xabcd http://example.com,http://example1.com)"
-        raise CtlError(f"Provide an ID and a list of comma separated peerURL {example}")
     id_, urls = invocation.arguments
     request_api(invocation.client, "PUT", f"members/{escape(id_)}", {"peerURLs": _urls(urls)})
     print(f"Updated member with ID {id_} in cluster")
@@ -188,5 +181,4 @@ def backup(invocation: Invocation) -> None:
     """Copy the data directory of a member, which may be running."""
     from etcdpy.cli.etcdctl.commands.storage import data_dir
 
-    reject_surplus(invocation.arguments, 0)
     data_dir.backup(invocation.options, may_run=True)

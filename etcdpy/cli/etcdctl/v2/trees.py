@@ -6,6 +6,7 @@ import sys
 from typing import Final, NamedTuple
 
 from etcdpy.base.http_defaults import BODY_BYTES_MAX
+from etcdpy.cli.common.flags import EMPTY
 from etcdpy.cli.etcdctl.commands.edit.changes import Change, ChangeCounts, list_changes
 from etcdpy.cli.etcdctl.commands.edit.document_parser import load_file
 from etcdpy.cli.etcdctl.commands.edit.export_writer import LEASE_ENDED, document
@@ -201,7 +202,10 @@ def _read_file(invocation: Invocation, name: str) -> _Contents:
             raise ArgumentsError(
                 "--dest-prefix needs a file with a `prefix` field that every key starts with"
             )
-        new = _path_of(invocation.options.text("dest-prefix"))
+        dest_prefix = invocation.options.text("dest-prefix")
+        if "//" in dest_prefix and invocation.options.given.get("prune"):  # as in `rm -r`
+            raise ArgumentsError(f"a name in --dest-prefix {EMPTY}")
+        new = _path_of(dest_prefix)
         if is_directory(prefix):
             new += b"/"
         old, prefix = prefix, new

@@ -55,16 +55,30 @@ FLAGS: Final = (
         "A user of the running cluster that has the root role. A missing password is read from"
         " ETCDCTL_PASSWORD or the terminal.",
         value_name="NAME[:PASSWORD]",
+        may_be_empty=True,
     ),
     Flag(
         "password",
         None,
         "The password of --user, whose name may then contain a colon.",
         value_name="PASSWORD",
+        may_be_empty=True,
     ),
-    Flag("cacert", None, "The CA certificates that verify the running cluster.", value_name="FILE"),
-    Flag("cert", None, "The client certificate for the running cluster.", value_name="FILE"),
-    Flag("key", None, "The key of the client certificate.", value_name="FILE"),
+    Flag(
+        "cacert",
+        None,
+        "The CA certificates that verify the running cluster.",
+        value_name="FILE",
+        may_be_empty=True,
+    ),
+    Flag(
+        "cert",
+        None,
+        "The client certificate for the running cluster.",
+        value_name="FILE",
+        may_be_empty=True,
+    ),
+    Flag("key", None, "The key of the client certificate.", value_name="FILE", may_be_empty=True),
     Flag("insecure-skip-tls-verify", False, "Accept any certificate from the running cluster."),
     Flag(
         "v2-hidden-path",
@@ -86,6 +100,7 @@ FLAGS: Final = (
         None,
         "The v2 user of the running cluster, if it is not --user.",
         value_name="NAME[:PASSWORD]",
+        may_be_empty=True,
     ),
     Flag(
         "without-v2-users",

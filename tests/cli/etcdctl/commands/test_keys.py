@@ -3,13 +3,14 @@
 from itertools import product
 from unittest import mock
 
+from etcdpy.cli.etcdctl.client import pages
 from etcdpy.cli.etcdctl.commands.kv import keys, range_stream
 from etcdpy.pb.requests import RangeRequest
 
 
 def test_only_a_filtered_or_streamed_tree_needs_one_response(monkeypatch):
-    monkeypatch.setattr(keys, "fetch_range", lambda *_: "whole")
-    monkeypatch.setattr(keys, "pages", lambda *_, **__: ["part"])
+    monkeypatch.setattr(pages, "fetch_range", lambda *_: "whole")
+    monkeypatch.setattr(pages, "pages", lambda *_, **__: ["part"])
     monkeypatch.setattr(range_stream, "merge", lambda _: "whole")
     monkeypatch.setattr(range_stream, "parts", lambda *_: ["part"])
     for is_tree, is_stream, revision in product((False, True), (False, True), (0, 5)):

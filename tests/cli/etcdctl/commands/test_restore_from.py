@@ -167,7 +167,7 @@ def test_the_diff_decodes_objects_and_masks_secrets(ctl: Etcdctl, tmp_path: Path
     ("flags", "code", "error"),
     [
         ("--rev=2 --overwrite", 128, "--overwrite needs --from"),
-        ("--from=", 128, "needs --from"),
+        ("--from=", 128, "--from is empty"),
         ("--from=x --rev=2 --time=14:02", 128, "only one of"),
         ("--from=x --rev=0", 128, "--rev must be at least 1"),
         ("--from=x --log-index=-1", 128, "--log-index must be at least 1"),

@@ -179,11 +179,9 @@ def test_a_v2_command_is_not_treated_as_a_typo() -> None:
         ("put", "put belongs to the v3 API (ETCDCTL_API=3); in v2: set"),
         ("del", "del belongs to the v3 API (ETCDCTL_API=3); in v2: rm"),
         ("lease", "lease belongs to the v3 API (ETCDCTL_API=3)"),
-        ("bogus", ""),
     ],
 )
 def test_a_v3_command_in_v2_names_its_api(word: str, hint: str) -> None:
     code, out, err = run([word, "/a"], {}, b"", "/", v2_main)
     assert (code, out) == (3, b"")
-    hints = [f"etcdctl: {hint}"] if hint else []
-    assert err.decode().splitlines() == [f"No help topic for '{word}'", *hints]
+    assert err.decode().splitlines() == [f"No help topic for '{word}'", f"etcdctl: {hint}"]

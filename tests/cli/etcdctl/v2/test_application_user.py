@@ -52,7 +52,7 @@ def test_the_user_reads_lists_and_watches_exactly_its_directories(member):
     [
         ("bad:pw --read /config*", "without a wildcard"),
         ("bad:pw --read /config/..", "without a wildcard"),
-        ("bad:pw --read=", "without a wildcard"),
+        ("bad:pw --read=", "--read is empty"),
         ("bad: --read /config", "empty password"),
         ("guest:pw --read /config", "built-in role"),
         ("root:other --read /config", "built-in role"),

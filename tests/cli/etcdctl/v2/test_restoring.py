@@ -98,7 +98,7 @@ def test_a_directory_is_restored_with_its_hidden_keys_and_ttls(
         (["/app", "--rev=2", "--all"], "--all needs"),
         (["/app", "--rev=2", "--index=3", "--time=14:02"], "only one of"),
         (["/app", "--index=3", "--log-index=3", "--yes"], "only one of"),
-        ([], "before the flags"),
+        ([], "key required"),
     ],
 )
 def test_arguments_that_do_not_fit_together_are_rejected(words, error, tmp_path):

@@ -11,6 +11,7 @@ from etcdpy.cli.etcdctl.commands.timeouts import has_timeout
 from etcdpy.cli.etcdctl.errors import ArgumentsError
 from etcdpy.cli.etcdctl.invocation import Invocation
 from etcdpy.cli.etcdctl.output.formats import Lines, header_fields
+from etcdpy.cli.etcdctl.parsing.mistakes import check_range
 from etcdpy.pb.interval import prefix_end
 from etcdpy.pb.messages import Message
 from etcdpy.pb.messages.auth import (
@@ -34,17 +35,13 @@ _OPEN: Final = b"\0"
 
 def add(invocation: Invocation) -> None:
     """Add a role."""
-    (role,) = invocation.require_arguments(
-        1, 1, "role add command requires role name as its argument"
-    )
+    (role,) = invocation.arguments
     _apply(invocation, "RoleAdd", AuthRoleAddRequest(name=role), f"Role {role} created")
 
 
 def delete(invocation: Invocation) -> None:
     """Delete a role."""
-    (role,) = invocation.require_arguments(
-        1, 1, "role delete command requires role name as its argument"
-    )
+    (role,) = invocation.arguments
     _apply(invocation, "RoleDelete", AuthRoleDeleteRequest(role=role), f"Role {role} deleted")
 
 
@@ -75,14 +72,11 @@ def list_roles(invocation: Invocation) -> None:
 
 def grant(invocation: Invocation) -> None:
     """Grant a role a permission on a key or a range."""
-    role, kind, *keys = invocation.require_arguments(
-        3,
-        4,
-        "role grant command requires role name, permission type, and key [endkey] as its argument",
-    )
+    role, kind, *keys = invocation.arguments
     if kind.upper() not in _TYPES:
         raise ArgumentsError(f"invalid permission type: {kind}")
     key, end = _interval(invocation, keys)
+    check_range(keys, invocation.options)
     allowed = Permission(permType=_TYPES.index(kind.upper()), key=key, range_end=end)
     _apply(
         invocation,
@@ -94,11 +88,7 @@ def grant(invocation: Invocation) -> None:
 
 def revoke(invocation: Invocation) -> None:
     """Revoke a role's permission on a key or a range."""
-    role, *keys = invocation.require_arguments(
-        2,
-        3,
-        "role revoke-permission command requires role name and key [endkey] as its argument",
-    )
+    role, *keys = invocation.arguments
     key, end = _interval(invocation, keys)
     what = f"range {os.fsdecode(_range(key, end))}" if end else f"key {os.fsdecode(key)}"
     request = AuthRoleRevokePermissionRequest(role=role, key=key, range_end=end)

@@ -8,7 +8,7 @@ from typing import Final
 
 from etcdpy.base.go.grpc_codes import Code
 from etcdpy.cli.etcdctl.client.api_status import is_etcdpy
-from etcdpy.cli.etcdctl.errors import ArgumentsError, CallError, CtlError
+from etcdpy.cli.etcdctl.errors import CallError, CtlError
 from etcdpy.cli.etcdctl.invocation import Invocation
 from etcdpy.pb.messages.maintenance import DowngradeRequest, DowngradeResponse
 
@@ -25,7 +25,8 @@ _DOES_NOT_APPLY: Final = (
 def downgrade(invocation: Invocation) -> None:
     """Validate, enable or cancel a downgrade, depending on the subcommand."""
     action = invocation.command.last_word
-    request = DowngradeRequest(action=_ACTIONS[action], version=_target_version(invocation))
+    version = invocation.arguments[0] if invocation.arguments else ""  # `cancel` has none
+    request = DowngradeRequest(action=_ACTIONS[action], version=version)
     client = invocation.client
     try:
         response = client.call("Maintenance/Downgrade", request, DowngradeResponse)
@@ -39,16 +40,3 @@ def downgrade(invocation: Invocation) -> None:
         raise CtlError(_DOES_NOT_APPLY)
     text = f"Downgrade {action} success, cluster version {response.version}"
     invocation.output.show(response, [text.encode()])
-
-
-def _target_version(invocation: Invocation) -> str:
-    """Return the version argument, which `cancel` does not have. Raises: ArgumentsError."""
-    if invocation.command.last_word == "cancel":
-        invocation.require_arguments(0, 0, "too many arguments")
-        return ""
-    version, *others = invocation.require_arguments(1, None, "TARGET_VERSION not provided")
-    if others:
-        raise ArgumentsError("too many arguments")
-    if not version:
-        raise ArgumentsError("target version not provided")
-    return version

@@ -26,7 +26,6 @@ def list_alarms(invocation: Invocation) -> None:
 
 def disarm(invocation: Invocation) -> None:
     """Disarm all alarms and print them."""
-    invocation.require_arguments(0, 0, "alarm disarm command accepts no arguments")
     client = invocation.client
     ended = list[AlarmMember]()
     last: Message = Message()

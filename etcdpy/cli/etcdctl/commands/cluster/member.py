@@ -48,12 +48,7 @@ def list_members(invocation: Invocation) -> None:
 
 def add(invocation: Invocation) -> None:
     """Add a member and print the environment variables to start it with."""
-    name, *others = invocation.require_arguments(1, None, "member name not provided")
-    if others:
-        text = "too many arguments"
-        if others[0].startswith("http"):
-            text += f", did you mean --peer-urls={others[0]}"
-        raise ArgumentsError(text)
+    (name,) = invocation.arguments
     try:
         urls = parse_urls(_peer_urls(invocation))
     except UrlError as error:
@@ -100,7 +95,7 @@ def update(invocation: Invocation) -> None:
 
 def move_leader(invocation: Invocation) -> None:
     """Transfer leadership to another member."""
-    (text,) = invocation.require_arguments(1, 1, "move-leader command needs 1 argument")
+    (text,) = invocation.arguments
     try:
         target = parse_uint(text, 16)
     except ValueError as error:
@@ -132,7 +127,7 @@ def _done(member: int, done: str, response: Response) -> bytes:
 
 def _member_of(invocation: Invocation) -> int:
     """Parse the member ID argument. Raises: ArgumentsError."""
-    (text,) = invocation.require_arguments(1, 1, "member ID is not provided")
+    (text,) = invocation.arguments
     try:
         return parse_uint(text, 16)
     except ValueError as error:

@@ -35,9 +35,7 @@ _ELECTION_TTL_S: Final = 60
 
 def lock(invocation: Invocation) -> None:
     """Hold a lock, or run a command while it is held."""
-    name, *command = invocation.require_arguments(
-        1, None, "lock takes a lock name argument and an optional command to execute"
-    )
+    name, *command = invocation.arguments
     options = invocation.options
     if (wait_s := options.number("max-wait") / NS_PER_S) < 0:
         raise ArgumentsError("--max-wait must not be negative")
@@ -56,9 +54,7 @@ def lock(invocation: Invocation) -> None:
 
 def elect(invocation: Invocation) -> None:
     """Campaign in an election, or observe it with `--listen`."""
-    name, *proposals = invocation.require_arguments(
-        1, 2, "elect takes one election name argument and an optional proposal argument"
-    )
+    name, *proposals = invocation.arguments
     if invocation.options.is_on("listen"):
         if proposals:
             raise ArgumentsError("proposal given but -l is set")

@@ -36,7 +36,7 @@ _UNPROTECTED: Final = (
 
 def copy_v2(invocation: Invocation) -> None:
     """Copy a v2 key or directory into v3 keys."""
-    (typed,) = invocation.require_arguments(1, 1, "copy-v2 needs a v2 prefix; use / for all keys")
+    (typed,) = invocation.arguments
     options = invocation.options
     output = invocation.output
     if output.format_name not in ("simple", "json", "text-json"):

@@ -26,7 +26,7 @@ _EXTENSION: Final = re.compile(rb"\.[A-Za-z0-9]{1,10}$")
 
 def edit(invocation: Invocation) -> None:
     """Edit a key's value interactively."""
-    (name,) = invocation.require_arguments(1, 1, "edit needs a key")
+    (name,) = invocation.arguments
     key = os.fsencode(name)
     client = invocation.client
     kvs = client.call("KV/Range", RangeRequest(key).encode(), RangeResponse).kvs

@@ -23,7 +23,7 @@ from etcdpy.server.restore.continuous.versions import is_lock_key
 
 def restore(invocation: Invocation) -> None:
     """Revert a key and those below it to an earlier revision, or bring them back from a backup."""
-    (typed,) = invocation.require_arguments(1, 1, "restore needs a key; use '' for all keys")
+    (typed,) = invocation.arguments
     name = os.fsencode(typed)
     options = invocation.options
     if "from" in options.given:

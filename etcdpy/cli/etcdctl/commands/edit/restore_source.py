@@ -23,9 +23,6 @@ def source_of(options: Options) -> Source:
         raise ArgumentsError(f"give only one of {' and '.join(moments)}")
     if options.is_on("all") and not options.given.keys() & {"deleted", "overwritten"}:
         raise ArgumentsError("--all needs --deleted or --overwritten")
-    # An unset shell variable must not silently select the newest state.
-    if options.given.get("time") == "":
-        raise ArgumentsError("--time is empty")
     for name in ("rev", "index", "log-index"):
         if name in options.given and options.number(name) <= 0:
             raise ArgumentsError(f"--{name} must be at least 1, got {options.number(name)}")

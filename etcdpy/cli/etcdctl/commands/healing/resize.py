@@ -33,7 +33,7 @@ _NO_RESIZE: Final = (
 
 def resize(invocation: Invocation) -> None:
     """Change the number of voters. Repeating the command finishes an interrupted run."""
-    text, *names = invocation.require_arguments(1, None, "cluster resize needs the new size")
+    text, *names = invocation.arguments
     if not (text.isascii() and text.isdigit() and len(text) < 10):
         raise ArgumentsError(f"the size must be a number of voters, not {printable(text)}")
     if invocation.output.format_name != "simple":

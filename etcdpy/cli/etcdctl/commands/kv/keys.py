@@ -11,8 +11,13 @@ from typing import Final
 from etcdpy.base.go.gotext import go_quote
 from etcdpy.base.go.strconv import parse_int
 from etcdpy.cli.common.flags import Options
-from etcdpy.cli.etcdctl.client.pages import fetch_range, pages
-from etcdpy.cli.etcdctl.errors import BAD_FEATURE, NOT_FOUND, ArgumentsError, CtlError
+from etcdpy.cli.etcdctl.errors import (
+    BAD_FEATURE,
+    NOT_FOUND,
+    PUT_NEEDS_VALUE,
+    ArgumentsError,
+    CtlError,
+)
 from etcdpy.cli.etcdctl.invocation import Invocation
 from etcdpy.cli.etcdctl.output.formats import (
     Lines,
@@ -21,6 +26,7 @@ from etcdpy.cli.etcdctl.output.formats import (
     pair_fields,
     readable_lines,
 )
+from etcdpy.cli.etcdctl.parsing.mistakes import check_range
 from etcdpy.pb import requests
 from etcdpy.pb.interval import prefix_end
 from etcdpy.pb.messages.kv import DeleteRangeResponse, PutResponse, RangeResponse, Response
@@ -76,6 +82,8 @@ def get(invocation: Invocation) -> None:
 
 def _responses(invocation: Invocation, request: RangeRequest) -> Iterable[RangeResponse]:
     """Return the range in pages if the output allows it, or as one response. Raises: CallError."""
+    from etcdpy.cli.etcdctl.client.pages import fetch_range, pages  # `put` starts faster without
+
     options = invocation.options
     format_name = invocation.output.format_name
     # `--tree` looks past the end of a page with an unfiltered Range request. With `--stream` or a
@@ -144,14 +152,7 @@ def put(invocation: Invocation) -> None:
 def delete(invocation: Invocation) -> None:
     """Delete keys."""
     request = delete_request(invocation.arguments, invocation.options)
-    is_range = len(invocation.arguments) > 1 and not invocation.options.is_on("range")
     client = invocation.client
-    if is_range:
-        print(
-            "In etcd v3.6, the operation will be suspended for a few seconds"
-            " to provide the user time to verify range.",
-            file=sys.stderr,
-        )
     has_terminal = bool(request.range_end) and sys.stdin.isatty() and sys.stderr.isatty()
     if has_terminal or invocation.options.given.keys() & {"backup", "dry-run"}:
         from etcdpy.cli.etcdctl.commands.kv import safe_delete
@@ -174,7 +175,7 @@ def delete(invocation: Invocation) -> None:
 
 def compact(invocation: Invocation) -> None:
     """Compact the history up to a revision."""
-    (text,) = invocation.require_arguments(1, 1, "compaction command needs 1 argument")
+    (text,) = invocation.arguments
     try:
         request = CompactionRequest(parse_int(text, 10))
     except ValueError as error:
@@ -240,9 +241,6 @@ def _revision_filter(options: Options, low_flag: str, high_flag: str) -> tuple[i
 
 def put_request(arguments: list[str], options: Options, read: Callable[[], bytes]) -> PutRequest:
     """Build the request for `put`; `read` supplies a missing value. Raises: CtlError."""
-    needed = "put command needs 1 argument and input from stdin or 2 arguments"
-    if not arguments:
-        raise ArgumentsError(needed)
     keeps_value = options.is_on("ignore-value")
     if keeps_value and len(arguments) > 1:
         raise ArgumentsError("put command needs only 1 argument when 'ignore-value' is set")
@@ -256,7 +254,7 @@ def put_request(arguments: list[str], options: Options, read: Callable[[], bytes
     elif not keeps_value:
         value = read()
         if not value:
-            raise ArgumentsError(needed)
+            raise ArgumentsError(PUT_NEEDS_VALUE)
     request = PutRequest(os.fsencode(arguments[0]), value, lease)
     request.prev_kv = options.is_on("prev-kv")
     request.ignore_value = keeps_value
@@ -266,11 +264,8 @@ def put_request(arguments: list[str], options: Options, read: Callable[[], bytes
 
 def delete_request(arguments: list[str], options: Options) -> DeleteRangeRequest:
     """Build the request for `del`. Raises: CtlError."""
-    if not 1 <= len(arguments) <= 2:
-        raise ArgumentsError(
-            "del command needs one argument as key and an optional argument as range_end"
-        )
     request = DeleteRangeRequest(*interval(arguments, options))
+    check_range(arguments, options)
     request.prev_kv = options.is_on("prev-kv")
     return request
 

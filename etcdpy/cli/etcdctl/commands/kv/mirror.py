@@ -28,9 +28,7 @@ _REPORT_INTERVAL_S: Final = 30.0
 
 def mirror(invocation: Invocation) -> None:
     """Mirror keys until the command is interrupted."""
-    (destination,) = invocation.require_arguments(
-        1, 1, "make-mirror takes one destination argument"
-    )
+    (destination,) = invocation.arguments
     options = invocation.options
     prefix = options.text("prefix")
     dest_prefix = options.text("dest-prefix")

@@ -19,6 +19,7 @@ from etcdpy.cli.etcdctl.errors import BAD_INPUT, CtlError
 from etcdpy.cli.etcdctl.invocation import Invocation
 from etcdpy.cli.etcdctl.output.formats import Lines, Output, header_fields
 from etcdpy.cli.etcdctl.output.text_input import read_line
+from etcdpy.cli.etcdctl.parsing import mistakes
 from etcdpy.cli.etcdctl.parsing.command_table import COMMANDS, EXTENSION_FLAGS, flags_of
 from etcdpy.cli.etcdctl.parsing.quoting import split_words, unquote
 from etcdpy.pb import requests
@@ -50,7 +51,6 @@ _LAST_PART: Final = "failure requests"
 
 def txn(invocation: Invocation) -> None:
     """Run the transaction given on stdin."""
-    invocation.require_arguments(0, 0, "txn command does not accept argument")
     request = TxnRequest()
     is_interactive = invocation.options.is_on("interactive")
     _prompt(is_interactive, "compares:")
@@ -134,6 +134,7 @@ def _request_of(line: str) -> V3Request:
     except FlagError:
         print(usage(command), file=sys.stderr)
         raise invalid from None
+    mistakes.check(command, options, arguments)
     if command.name == _PUT:
         return keys.put_request(arguments, options, read=lambda: b"")  # stdin holds the transaction
     if command.name == "get":

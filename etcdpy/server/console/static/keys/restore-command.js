@@ -71,10 +71,10 @@ export function V2RestoreHelp({ path, moment }) {
 /** The command for a `key`, or else the keys with a `prefix`, whose history has been compacted. */
 export function V3RestoreHelp({ selection: { key, prefix, isPrefix }, moment }) {
   const flag = moment?.deleted ? `--deleted ${moment.deleted}` : `--rev ${moment?.revision ?? "REVISION"}`;
-  // Without --prefix, a name means that key and what is below it.
-  const endsInsideName = !key && prefix !== "" && !prefix.endsWith("/");
+  // Without --prefix, a name means that key and what is below it, and an empty one is an error.
+  const needsPrefixFlag = !key && !prefix.endsWith("/");
   return html`
-    <${RestoreCommand} api="v3" name=${prefix} moment=${endsInsideName ? `${flag} --prefix` : flag}>
+    <${RestoreCommand} api="v3" name=${prefix} moment=${needsPrefixFlag ? `${flag} --prefix` : flag}>
       ${key && "The command also covers the keys below this one."}
       ${!key && !isPrefix && "The command covers all keys with this prefix."}
     <//>
