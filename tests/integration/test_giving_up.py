@@ -12,7 +12,7 @@ from tests.harness.cluster import Cluster
 from tests.harness.process import Kind, wait_until
 from tests.harness.proxy import GrpcProxy, Proxy
 from tests.harness.raw_http import connect, request
-from tests.server.test_giving_up import REQUESTS
+from tests.server.waiting_requests import REQUESTS
 
 #: This makes the request timeout 105 s, so no request ends by itself within `CLOSING_S`.
 PATIENT = ("--heartbeat-interval=500", "--election-timeout=50000")

@@ -13,24 +13,10 @@ from etcdpy.base.system import tcp_options
 from etcdpy.http.http1.connection import LAST_RESPONSE_S
 from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import wait_until
-from tests.harness.raw_http import FORM_HEAD, connect, read_all, request
+from tests.harness.raw_http import connect, read_all, request
 from tests.http.server import ServerThread
 from tests.server.proxy.v2.serving import ProxyThread, url_of
-
-JSON_HEAD = b"Content-Type: application/json\r\n"
-REQUESTS = [
-    request(b"GET", b"/v2/keys/a", is_last=False),
-    request(b"GET", b"/v2/keys/a", is_last=False) * 2,
-    request(b"HEAD", b"/v2/keys/a"),
-    request(b"GET", b"/v2/keys/?recursive=true&quorum=true"),
-    request(b"GET", b"/v2/keys/a?after=1"),
-    request(b"PUT", b"/v2/keys/a", FORM_HEAD, b"value=1"),
-    request(b"POST", b"/v2/keys/queue", FORM_HEAD, b"value=1"),
-    request(b"DELETE", b"/v2/keys/a"),
-    request(b"GET", b"/v2/raw/a"),
-    request(b"PUT", b"/v2/raw/a", b"", b"1"),
-    request(b"PUT", b"/v2/auth/roles/a", JSON_HEAD, b'{"role": "a"}'),
-]
+from tests.server.waiting_requests import REQUESTS
 
 
 @pytest.fixture

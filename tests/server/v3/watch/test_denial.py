@@ -6,7 +6,7 @@ import pytest
 
 from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.server.v3.watch.blocked import WATCHES_PER_SLICE
-from tests.server.v3.auth.test_authorization import DENIED, AuthMember
+from tests.server.v3.auth.auth_member import DENIED, AuthMember
 from tests.server.v3.caller import Caller
 from tests.server.v3.watch.streams import Watching, put
 
