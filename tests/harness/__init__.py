@@ -67,7 +67,7 @@ Test data and file formats:
 - `saved_v2`: reads the v2 data in a snapshot file.
 - `boltfile`: reads bbolt files independently of etcdpy.
 - `bolt_writer`: builds bbolt files in memory.
-- `monitoring_files`: reads the alert rules, and formats the manual's rows of metrics.
+- `monitoring_files`: reads the alert rules.
 
 The real etcd, earlier releases and other programs:
 - `originals`: finds the real etcd programs on the PATH.

@@ -51,7 +51,7 @@ def list_links(page: Path) -> list[str]:
 def test_every_relative_link_resolves(top: Path) -> None:
     pages = [*top.glob("*.md"), *(top / "docs").rglob("*.md")]
     targets = {page.parent / link for page in pages for link in list_links(page)}
-    assert top / "docs/runbooks/../guides/check.md" in targets
+    assert top / "docs/runbooks/../guides/observe.md" in targets
     assert [target for target in targets if not target.exists()] == []
     # A browser resolves `..` without following symbolic links.
     assert [target for target in targets if not os.path.exists(os.path.normpath(target))] == []

@@ -13,22 +13,27 @@ from typing import Any
 import pytest
 
 from etcdpy.base.problems import Name
-from etcdpy.server.monitoring.metrics.exposition import Kind, Metric
+from etcdpy.server.monitoring.metrics.exposition import Kind
 from etcdpy.server.monitoring.metrics.member import METRICS
+from etcdpy.server.proxy.grpc.metrics import PROXY_ONLY_METRICS
+from etcdpy.server.proxy.v2.metrics import PROXY
 from tests.harness.batching import parametrize_batched
-from tests.harness.monitoring_files import alerts, row_of
+from tests.harness.monitoring_files import alerts
 from tests.harness.releases import PREVIOUS, read_released
 from tests.style.files import ROOT
+from tools.generate_monitoring import ALERTS_PAGE, METRICS_PAGE, generate
 
 FAMILIES = {metric.name: metric for metric in METRICS}
-PAGE = ROOT / "docs/reference/metrics.md"
-GUIDE = ROOT / "docs/guides/check.md"
+GUIDE = ROOT / "docs/guides/observe.md"
 DASHBOARD = ROOT / "docs" / "monitoring" / "dashboard.json"
 
 #: What Prometheus adds for each target.
 _TARGET_METRICS = {"up"}
 _TARGET_LABELS = {"job", "instance", "le"}
 _METRIC = re.compile(r"\b(?:etcd|etcdpy|process|os|go|grpc_server)_[a-z0-9_]+|\bup\b")
+_LISTED_METRIC = re.compile(
+    r"^[|-] `((?:etcd|etcdpy|grpc|process|os)_\w+)`(?: \|| by | \(|:|$)", re.M
+)
 _MATCHED = re.compile(r"\{([^{}]*)\}")
 _LABEL = re.compile(r"(\w+)\s*(?:=~|!~|!=|=)")
 _GROUPED = re.compile(r"\bby \(([^)]*)\)")
@@ -54,7 +59,7 @@ def labels_of(expression: str) -> set[str]:
 
 
 def title_of_item(page: Path, name: str) -> str:
-    """Return the bold line above the page's one list that has an item for an alert or a metric."""
+    """Return the bold line above the page's one list that has an item for an alert."""
     lists = re.findall(r"^\*\*(.*)\*\*\n\n((?:[- ] .*\n)+)", page.read_text(), re.MULTILINE)
     (title,) = (one for one, items in lists if re.search(rf"^- `{name}`", items, re.MULTILINE))
     return title
@@ -112,7 +117,8 @@ def test_an_alert_describes_the_problem_and_is_documented(rule: dict[str, Any]) 
     assert rule["labels"]["severity"] in ("info", "warning", "critical")
     assert set(_SHOWN.findall(rule["annotations"]["summary"])) <= labels_of(rule["expr"])
     runbook = rule["annotations"]["runbook"]
-    assert title_of_item(GUIDE, rule["alert"]).endswith(f"](../{runbook.removeprefix('docs/')})")
+    title = title_of_item(ALERTS_PAGE, rule["alert"])
+    assert title.endswith(f"](../{runbook.removeprefix('docs/')})")
     assert f"`{rule['alert']}`" in (ROOT / runbook).read_text()
 
 
@@ -159,33 +165,21 @@ def test_panels_have_unique_ids_and_do_not_overlap() -> None:
     assert max(x for x, _ in cells) < 24
 
 
-@parametrize_batched("family", FAMILIES.values())
-def test_every_metric_has_its_row_on_the_page(family: Metric[Any]) -> None:
-    """One that needs no flag and no description may be listed under its type instead."""
-    if row_of(family) not in PAGE.read_text().splitlines():
-        assert not family.is_extensive
-        labels = ", ".join(f"`{label}`" for label in family.labels)
-        assert f"\n- `{family.name}`{labels and ' by '}{labels}\n" in PAGE.read_text()
-        assert title_of_item(PAGE, family.name) == f"{family.kind}s:".capitalize()
+def test_the_generated_pages_are_up_to_date() -> None:
+    stale = [path.name for path, text in generate().items() if path.read_text() != text]
+    assert not stale, "run `make schema`"
 
 
-def test_the_page_has_rows_for_no_other_metric() -> None:
-    rows = re.findall(
-        r"^[|-] `((?:etcd|etcdpy|grpc|process|os)_\w+)`(?: \|| by |$)",
-        PAGE.read_text(),
-        re.MULTILINE,
-    )
-    assert sorted(rows) == sorted(FAMILIES)
+def test_the_page_lists_every_metric_of_members_and_proxies_and_no_other() -> None:
+    listed = set(_LISTED_METRIC.findall(METRICS_PAGE.read_text()))
+    assert listed == {metric.name for metric in (*METRICS, *PROXY, *PROXY_ONLY_METRICS)}
 
 
 def test_every_metric_of_the_previous_release_still_exists() -> None:
-    def names_on(page: str) -> set[str]:
-        return set(re.findall(r"^\| `(\w+)` \|", page, re.MULTILINE))
-
-    path = "docs/reference/metrics.md"
-    released = names_on(read_released(PREVIOUS, path).decode())
+    page = read_released(PREVIOUS, "docs/reference/metrics.md").decode()
+    released = set(_LISTED_METRIC.findall(page))
     assert len(released) > 100
-    assert released - names_on((ROOT / path).read_text()) == set()
+    assert released - set(_LISTED_METRIC.findall(METRICS_PAGE.read_text())) == set()
 
 
 def test_each_of_our_default_metrics_is_on_the_dashboard_or_listed_as_a_detail() -> None:
