@@ -1,4 +1,4 @@
-"""Estimates the memory that a member's data needs, from docs/reference/limits.md.
+"""Estimates the memory that a member's data needs, from docs/guides/capacity.md.
 
 Growth beyond this estimate starts a full garbage collection, so it errs on the high side.
 """
