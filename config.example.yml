@@ -479,9 +479,9 @@ cors: ''
 host-whitelist: '*'
 
 # File with the password of the user `root`. Before the member serves clients, it creates that user
-# and enables authentication on each API that has none, and leaves v2's `guest` no permissions. An
-# API that has authentication is not changed. Without a file, the variable ETCD_ROOT_PASSWORD may
-# hold the password itself. Not an etcd flag.
+# and enables authentication on each API that has none, and leaves v2's `guest` no permissions. If
+# you edit the file, the next start changes root's password. Without a file, the variable
+# ETCD_ROOT_PASSWORD may hold the password itself. Not an etcd flag.
 # root-password-file: 'root-password'
 
 # Type of v3 authentication token: `simple`, or `jwt` with the options sign-method, priv-key,

@@ -278,7 +278,7 @@ def _check_password(folder: Path) -> None:
             if log_in(server, new) in (400, 401) and log_in(server, old) == 200:
                 raise ConfigError(
                     f"{api} rejects the password in {new_path}, and accepts the one in {old_path}."
-                    " Nothing was changed. A new file does not change the password. Put the old"
+                    " Nothing was changed. The other machines still need that one. Put the old"
                     " one back, or run etcdctl user passwd root in a login shell on this machine,"
                     " and install again. See"
                     f" {MANUAL}/guides/secure.md#change-the-root-password"
