@@ -516,7 +516,7 @@ def test_the_range_in_the_row_of_a_run_restores_all_of_it(app):
     keys = " ".join(map(str, range(15)))
     app.put(keys)
     app.delete(keys)
-    span = app.log().out.splitlines()[-1].split()[2]
+    span = re.search(r"\d+\.\.\d+", app.log().out.splitlines()[-1])[0]
     assert "15 added" in app.ctl("restore", "@/", "--from", app.url, "--deleted", span)
 
 
