@@ -15,6 +15,7 @@ from etcdpy.server.settings.config import Config
 from tests.budgets.counting import FreezableLoop, Work
 from tests.harness import raw_http
 from tests.harness.secure import Files
+from tests.harness.start_up import start_up
 
 #: The median of this many repetitions is reported, which leaves out occasional work such as
 #: preallocating the log.
@@ -164,7 +165,7 @@ async def _start_member(data_dir: Path, files: Files) -> int:
     disk = MeasuredFiles()
     listeners = member_startup.listen(config, ExitStack())
     opened = member_startup.open_data_dir(config, disk)
-    state = await member_startup.recover(config, opened, listeners, tls)
+    state = await start_up(config, opened)
     member = Member(config, state, tls=tls, disk=disk.stats)
     await member.start(listeners)
     while member.v2.cluster_version is None:  # noqa: ASYNC110 - there is no event for it

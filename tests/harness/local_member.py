@@ -7,7 +7,6 @@ from pathlib import Path
 
 from etcdpy.cluster.membership.clocks import WallClock
 from etcdpy.http.sockets.listeners import open_listeners
-from etcdpy.server.bootstrap.bootstrap import start_up
 from etcdpy.server.bootstrap.tls_setup import NO_TLS, build_client_tls
 from etcdpy.server.member.member import Member
 from etcdpy.server.member.servers import Listeners
@@ -16,6 +15,7 @@ from etcdpy.store.directory.datadir import DataDir
 from etcdpy.store.disk.files import OsFiles
 from etcdpy.tree.command import Command, CommandKind
 from tests.harness.deadlines import DEADLINE_S
+from tests.harness.start_up import start_up
 
 ANY_PORT = ["http://127.0.0.1:0"]
 

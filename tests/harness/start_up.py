@@ -1,13 +1,24 @@
 """Runs a member's bootstrap on real files, without starting the member."""
 
 import asyncio
+from functools import partial
 from pathlib import Path
 
-from etcdpy.server.bootstrap.bootstrap import InitialState, start_up
+from etcdpy.server.bootstrap.bootstrap import InitialState, restart
 from etcdpy.server.settings.config import Config
+from etcdpy.server.start.loop import Starter
+from etcdpy.server.start.site import Site
 from etcdpy.store.directory.datadir import DataDir
 from etcdpy.store.disk.files import OsFiles
 from tests.harness.fake_peer import FakePeer
+
+
+async def start_up(config: Config, data_dir: DataDir) -> InitialState:
+    """Run a member's start on an open directory. It neither waits nor repairs anything."""
+    without_waits = {"auto_repair": False, "join": (), "if_empty": "new"}
+    config = config.model_copy(update=without_waits)
+    site = Site(data_dir.files, lambda: data_dir, lambda _: None, None, partial(restart, config))
+    return await Starter(config, site).run()
 
 
 class Start:

@@ -10,7 +10,7 @@ from tests.harness.shipping import wait_until_shipped
 
 REJECTED = "has already been bootstrapped"
 HAS_BACKUP = "has the backup of an earlier cluster"
-QUICK = {"etcdpy.server.member.if_empty.CHECK_INTERVAL_S": 0.2}
+QUICK = {"etcdpy.server.start.backup.CHECK_INTERVAL_S": 0.2}
 
 
 def introduce(cluster):

@@ -55,7 +55,7 @@ OWNED = {
     "server/proxy/v2/group.py": (1, "`_done` logs it and ends the group's watches"),
     "server/proxy/v2/relay.py": (1, "the task is handed to `Server.keep`"),
     "cluster/snapshots/taking.py": (1, "`_run` logs it and ends the member"),
-    "server/member/if_empty.py": (1, "`begin` is one coroutine, whose exception fails the restore"),
+    "server/start/backup.py": (1, "`begin` is one coroutine, whose exception fails the restore"),
     "server/settings/sources.py": (1, "`_names_file` reads the result, unless the share hangs"),
     "server/member/member_startup.py": (1, "`start_serving` reads the result of the start"),
     "cli/restore/snapshot_command.py": (

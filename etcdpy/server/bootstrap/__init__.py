@@ -3,7 +3,7 @@
 `member_or_proxy` determines the role of the process, `tls_setup` builds its TLS configuration, and
 `file_permissions` warns about files that other users can access.
 
-`bootstrap` decides whether the member creates a cluster, joins one or restarts. `initial_cluster`
+`bootstrap` creates or loads the member's store, as `server.start` has decided. `initial_cluster`
 finds the initial members, in the settings or through `server.discovery`. `joining` queries
 running members, and `url_comparison` compares peer URLs. On a restart, `loading` reads the data,
 `admission_state` finds out whether the store has been admitted, and `force_new_cluster` implements

@@ -30,15 +30,6 @@ class NewCluster(NamedTuple):
         return derive_cluster_id(member.id for member in self.initial_members)
 
 
-class Placement(NamedTuple):
-    """A new store's place in a cluster, as agreed with the other members instead of by flags."""
-
-    store_id: bytes
-    member_id: int
-    cluster_id: int  # 0 if `members` are the founders of a new cluster
-    members: tuple[Member, ...]
-
-
 def derive_members(initial_cluster: Mapping[str, Sequence[str]], token: str) -> tuple[Member, ...]:
     """Return the members of `--initial-cluster` with their derived IDs, sorted by ID."""
     members = (

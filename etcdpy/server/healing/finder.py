@@ -6,7 +6,6 @@ instead of dialling every peer at every URL, keeps rejections out of the logs an
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
 from etcdpy.base.errors import ConfigError
@@ -14,6 +13,7 @@ from etcdpy.base.loops import sleep
 from etcdpy.cluster.peers.client import pin_address
 from etcdpy.cluster.peers.dialer import may_try
 from etcdpy.cluster.peers.transport import PeerTransport
+from etcdpy.server.healing.join_client import expand
 from etcdpy.server.settings.config import Config
 
 
@@ -37,12 +37,8 @@ class Finder:
         self._urls = listed_urls(config)
         # If --join has just one URL, its host name may resolve to the addresses of several members.
         self._sole_join_url = ""
-        self._expand: Callable[[str], Awaitable[dict[str, str]]] | None = None
         if len(config.join) == 1 and not config.join[0].startswith("unix"):
-            from etcdpy.server.healing.join_loop import expand  # noqa: PLC0415 - optional
-
             self._sole_join_url = config.join[0]
-            self._expand = expand
             self._urls.discard(self._sole_join_url)
         self._occupants: dict[str, int] = {}  # member IDs by URL
         self._has_failed = asyncio.Event()
@@ -70,9 +66,9 @@ class Finder:
         await asyncio.gather(self._identify_name(urls), *map(self._identify, urls))
 
     async def _identify_name(self, asked: set[str]) -> None:
-        if self._expand is not None:
+        if self._sole_join_url:
             with suppress(OSError):  # the name may not resolve yet
-                names = await self._expand(self._sole_join_url)
+                names = await expand(self._sole_join_url)
                 urls = {pin_address(url, name) for url, name in names.items()}
                 await asyncio.gather(*map(self._identify, urls - asked))
 

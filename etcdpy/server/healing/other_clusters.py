@@ -9,7 +9,7 @@ from etcdpy.base.loops import sleep
 from etcdpy.base.problems import CRITICAL, SPLIT_REMEDY, Name, Problem
 from etcdpy.cluster.peers.client import pin_address
 from etcdpy.cluster.peers.transport import PeerTransport
-from etcdpy.server.healing.join_loop import expand
+from etcdpy.server.healing.join_client import expand
 from etcdpy.server.settings.config import Config
 
 INTERVAL_S: Final = 10.0

@@ -1,18 +1,10 @@
 """Connects continuous backup to a member. Only a member with `--backup-url` imports this."""
 
 from etcdpy.server.backup.archive import Archive
-from etcdpy.server.backup.envelope import read_key_file
-from etcdpy.server.backup.opening import open_target
 from etcdpy.server.backup.shipping.context import Policy
 from etcdpy.server.backup.shipping.shipper import Shipper
 from etcdpy.server.replica.replica import Replica
 from etcdpy.server.settings.config import Config
-
-
-def open_archive(config: Config) -> Archive:
-    """Check the URL and read the key, without contacting the target. Raises: ConfigError."""
-    key = read_key_file(config.backup_key_file) if config.backup_key_file else None
-    return Archive(open_target(config.backup_url), key)
 
 
 def attach_shipper(config: Config, archive: Archive, replica: Replica) -> Shipper:

@@ -8,23 +8,22 @@ from abc import abstractmethod
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from functools import partial
-from typing import TYPE_CHECKING
 
 from etcdpy.base.errors import FatalError, RemovedError
 from etcdpy.cluster.membership.clocks import WallClock
 from etcdpy.server.bootstrap.bootstrap import InitialState
 from etcdpy.server.credentials.secret_files import load_root_password
 from etcdpy.server.member import member_startup as startup
+from etcdpy.server.member.admission import listening_s
 from etcdpy.server.member.member import Member
 from etcdpy.server.member.servers import Listeners
 from etcdpy.server.monitoring.disk import MeasuredFiles, MeasuredUnsyncedFiles
 from etcdpy.server.settings.config import Config
-from etcdpy.server.settings.flags.healing import IfEmpty
+from etcdpy.server.start.directory import Need
+from etcdpy.server.start.loop import Starter
+from etcdpy.server.start.site import Site
 from etcdpy.store.directory.datadir import DataDir, lock_directory
 from etcdpy.store.directory.layout import Layout
-
-if TYPE_CHECKING:
-    from etcdpy.server.member.repair import Need
 
 
 class Host:
@@ -101,39 +100,26 @@ class Run:
 
         Raises: ConfigError or FatalError.
         """
-        if not self._config.repairs_itself:
-            return await self._load_without_repair()
-        from etcdpy.server.member import repair  # noqa: PLC0415 - optional
-
-        directory = repair.Directory(self._files, self._open, self._close, self._holding_lock)
-        try:
-            return await repair.load(
-                self._config,
-                directory,
-                self.listeners,
-                self.tls,
-                self._need,
-                root_password=self._root_password,
-            )
-        except RemovedError:
-            return None
-
-    async def _load_without_repair(self) -> InitialState:
         config = self._config
-        is_founder = config.initial_cluster_state == "new"
-        if not (is_founder and config.backup_url) or config.when_empty is IfEmpty.NEW:
-            return await startup.recover(config, self._open(), self.listeners, self.tls)
-        from etcdpy.server.member.if_empty import BackupGuard  # noqa: PLC0415 - optional
-
-        guard = BackupGuard(config)
-        guard.discard_interrupted_restore()
-        data_dir = self._open()
-        if data_dir.is_fresh:
-            self._close(data_dir)  # a restore opens it in its own way
-            await guard.wait_or_restore(self._holding_lock, self.listeners, self.tls)
-            data_dir = self._open()
-        start = await startup.recover(config, data_dir, self.listeners, self.tls)
-        return start._replace(actions=guard.actions + start.actions)
+        listeners = self.listeners
+        site = Site(
+            self._files,
+            self._open,
+            self._close,
+            self._holding_lock,
+            load=partial(startup.load_store, config, listeners=listeners, tls=self.tls),
+            clients=[*listeners.clients, *listeners.metrics],
+            peers=listeners.peers,
+            tls=self.tls,
+            listen_s=listening_s(config),
+            root_password=self._root_password,
+        )
+        try:
+            return await Starter(config, site, self._need).run()
+        except RemovedError:
+            may_be_only_copy = self._need is not None and self._need.may_be_only_copy
+            startup.log_removal(may_be_only_copy=may_be_only_copy)
+            return None
 
     async def serve(
         self, start: InitialState, clients_max: int, clock: WallClock | None = None

@@ -3,7 +3,7 @@
 import logging
 
 from etcdpy.cluster.membership.journal import Action
-from etcdpy.server.bootstrap.bootstrap import InitialState, start_up
+from etcdpy.server.bootstrap.bootstrap import InitialState, restart
 from etcdpy.server.bootstrap.tls_setup import MemberTls
 from etcdpy.server.healing.listening import serving
 from etcdpy.server.healing.state_fetching import NoDonorError, StateFetcher
@@ -27,7 +27,7 @@ async def rebuild(
     except NoDonorError as error:
         log.warning("cannot fetch a snapshot from a peer: %s", error)
         raise NoSnapshotError(problem) from None
-    start = await start_up(config, data_dir, tls.dialing)
+    start = await restart(config, data_dir, tls.dialing)
     return start._replace(actions=((Action.FETCH_SNAPSHOT, detail),))
 
 

@@ -1,1 +1,31 @@
-"""A member's start. `dials.judge_dial` says whether another member's dial stops a new store."""
+"""A member's start: whether it resumes, founds a cluster, joins one, restores, waits or exits.
+
+Two pure functions hold the rules. Read them after `evidence`, which defines their terms:
+
+    decision.decide(settings, evidence)  ->  Resume | Found | Join | Restore | Wait | Exit
+    dials.judge_dial(dial, own)          ->  IGNORE | LEARN | REJECT_START | SUSPEND
+
+`loop.Starter` is the only caller of `decide`. It gathers the evidence, and acts on the verdict:
+
+    directory   what the data directory holds, and which errors a repair can cure
+    flags       the members that the flags or discovery list, and whether this one has run before
+    joiner      with --auto-repair or --join, the peers' responses to a join request
+    backup      whether --backup-url has a backup, and its restore
+    waiting     repeats the decision, while `/livez` passes and `/readyz` gives the reason
+
+Found and Join create an empty *store*, which neither votes nor serves until it is *admitted*
+(`member.admission`). It claims its member ID from the other members, and waits without a limit:
+
+- A new cluster needs all of its initial members, each without data. With --join, whose members
+  have all responded already, or with --if-empty=new, a majority is enough.
+- A store in a running cluster needs a majority of the other voters. An initial member that was
+  present at the founding needs only a majority that includes itself.
+- The only initial member admits itself, after listening for 1.2 seconds for former peers. An
+  embedded member, or one with the default peer URL, does not listen.
+
+If a member knows that ID from another store, or `judge_dial` rejects the start, the store is
+discarded. The member then exits, or with --auto-repair starts again with `Loss.EMPTY`.
+
+Nothing here may discard or hide an acknowledged write. Silence proves nothing, so a member without
+proof waits and says why.
+"""

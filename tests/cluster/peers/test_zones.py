@@ -17,7 +17,7 @@ from etcdpy.http.grpc.endpoints import Endpoint
 from etcdpy.http.tls.contexts import ClientTls
 from etcdpy.http.tls.settings import TlsSettings
 from etcdpy.server.discovery.v2_registry import open_registry
-from etcdpy.server.healing.join_loop import expand
+from etcdpy.server.healing.join_client import expand
 from etcdpy.server.proxy.v2.upstream import Timeouts, Upstream, UpstreamError
 from tests.harness.certificates import Authority
 from tests.harness.deadlines import DEADLINE_S

@@ -6,9 +6,9 @@ from contextlib import closing
 import pytest
 
 from etcdpy.consensus.messages import Entry, HardState
-from etcdpy.server.bootstrap.bootstrap import start_up
 from etcdpy.server.settings.config import Config
 from etcdpy.store.directory.datadir import DataDir
+from tests.harness.start_up import start_up
 from tests.server.restore.disks import new_disk
 from tests.store.helpers import DATA, log_of
 from tests.store.interruptions import interrupted

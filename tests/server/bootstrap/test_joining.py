@@ -9,6 +9,7 @@ from collections.abc import Awaitable, Callable
 import pytest
 
 from etcdpy.base.errors import ConfigError
+from etcdpy.cluster.peers.client import PeerClient
 from etcdpy.server.bootstrap import joining
 from etcdpy.server.bootstrap.joining import (
     RunningCluster,
@@ -16,8 +17,8 @@ from etcdpy.server.bootstrap.joining import (
     describe_cluster,
     fetch_cluster_to_join,
     get_local_id,
-    is_bootstrapped,
 )
+from etcdpy.server.start.flags import fetch_started_ids
 from etcdpy.tree.stored_membership import Member
 from tests.harness.deadlines import DEADLINE_S
 from tests.harness.fake_peer import CLUSTER_ID, FakePeer, row
@@ -184,16 +185,19 @@ def test_a_cluster_of_the_real_etcd_is_not_joined() -> None:
     run(test)
 
 
-def test_a_member_is_bootstrapped_once_a_cluster_has_its_client_urls() -> None:
+async def started_ids(*urls: str) -> set[int]:
+    async with PeerClient(None) as client:
+        return await fetch_started_ids(client, urls)
+
+
+@pytest.mark.parametrize(("is_etcdpy", "started"), [(True, {2, 3}), (False, {2})])
+def test_a_member_has_run_once_it_has_published_itself(is_etcdpy: bool, started: set[int]) -> None:
     async def test() -> None:
         published = row(2, "http://b:1", name="b", client_url="http://b:2")
-        async with FakePeer([row(1, "http://a:1"), published]) as peer:
-            urls = [DEAD_URL, peer.url]
-            assert await is_bootstrapped(2, urls)
-            assert not await is_bootstrapped(1, urls)
-            assert not await is_bootstrapped(3, urls)
-            assert not await is_bootstrapped(2, [DEAD_URL])
-            assert not await is_bootstrapped(2, [])
+        rows = [row(1, "http://a:1"), published, row(3, "http://c:1", name="c")]
+        async with FakePeer(rows, is_etcdpy=is_etcdpy) as peer:
+            assert await started_ids(DEAD_URL, peer.url) == started
+            assert not await started_ids(DEAD_URL)
 
     run(test)
 
@@ -205,7 +209,7 @@ def test_silent_initial_members_delay_each_other_by_one_timeout(
 
     async def test() -> None:
         async with FakePeer(is_silent=True) as one, FakePeer(is_silent=True) as other:
-            assert not await is_bootstrapped(1, [one.url, other.url])
+            assert not await started_ids(one.url, other.url)
             assert one.asked == other.asked == ["/members"]
 
     run(test)

@@ -12,7 +12,6 @@ from etcdpy.cluster.apply.level import LevelUpgrade, encode, encode_no_op
 from etcdpy.cluster.peers.protocol import Identity, handshake_headers
 from etcdpy.cluster.peers.snapshot_pull import INDEX_MIN, PULL_PATH
 from etcdpy.mvcc.machine import NUMBER as KEYS_MACHINE
-from etcdpy.server.bootstrap.bootstrap import start_up
 from etcdpy.server.healing.state_fetching import StateFetcher
 from etcdpy.server.settings.config import Config
 from etcdpy.store.directory.datadir import DataDir
@@ -25,6 +24,7 @@ from tests.harness.forged_log import forge_log_value
 from tests.harness.healing import KEYS, HealingCluster, keys_of, wait_for_reason, write_keys
 from tests.harness.metrics import metrics
 from tests.harness.process import wait_until
+from tests.harness.start_up import start_up
 from tests.server.healing.states import (
     FEW_ENTRIES,
     assert_equal_states,

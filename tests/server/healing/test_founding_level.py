@@ -13,8 +13,8 @@ HOUR_S = 3600
 #: The member responds to the other founders, but does not get as far as starting.
 STALLED = {
     LISTEN_MS: 1000 * HOUR_S,
-    "etcdpy.server.healing.join_loop.RETRY_MIN_S": HOUR_S,
-    "etcdpy.server.healing.join_loop.RETRY_MAX_S": HOUR_S,
+    "etcdpy.server.start.waiting.RETRY_MIN_S": HOUR_S,
+    "etcdpy.server.start.waiting.RETRY_MAX_S": HOUR_S,
 }
 
 

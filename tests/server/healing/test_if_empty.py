@@ -15,8 +15,8 @@ from tests.harness.healing import KEYS, HealingCluster, keys_of, wait_for_reason
 from tests.harness.shipping import wait_until_shipped
 
 QUICK = {
-    "etcdpy.server.member.if_empty.CHECK_INTERVAL_S": 1,
-    "etcdpy.server.member.if_empty.RETRY_S": 1,
+    "etcdpy.server.start.backup.CHECK_INTERVAL_S": 1,
+    "etcdpy.server.start.backup.RETRY_S": 1,
 }
 
 

@@ -1,13 +1,18 @@
 """When a member is followed by another one, and what its host hears of that and of the locks."""
 
 import asyncio
-from unittest.mock import AsyncMock, Mock, call
+from unittest.mock import Mock, call
 
 import pytest
 
 from etcdpy.base.errors import FatalError, RemovedError
+from etcdpy.server.healing.join_protocol import Loss
 from etcdpy.server.member import life_cycle, repair
 from etcdpy.server.member.life_cycle import Host, run_members
+from etcdpy.server.member.servers import Listeners
+from etcdpy.server.start.directory import Need
+
+REMOVED = Need(Loss.REMOVED)
 
 
 class RecordingHost(Host):
@@ -18,6 +23,7 @@ class RecordingHost(Host):
 
     def listen(self, stack):
         stack.callback(self.events.append, "closed")
+        return Listeners([], [])
 
     def execute(self, run):
         async def steps():
@@ -44,20 +50,24 @@ class RecordingHost(Host):
 @pytest.fixture
 def startup(monkeypatch):
     """Replace the steps that need a disk or a network."""
-    startup = Mock(recover=AsyncMock(side_effect=lambda _, data_dir, *__: data_dir), needs=[])
+    startup = Mock(needs=[])
     startup.open_data_dir.return_value.locks = [7]
 
-    async def load(_config, directory, _listeners, _tls, need, **_options):
-        startup.needs.append(need)
-        if need == "removed":
-            with directory.lock():
-                raise RemovedError("removed")
-        return directory.open()
+    class Starter:
+        def __init__(self, _config, site, need):
+            startup.needs.append(need)
+            self.site = site
+
+        async def run(self):
+            if startup.needs[-1] is REMOVED:
+                with self.site.lock():
+                    raise RemovedError("removed")
+            return self.site.open()
 
     monkeypatch.setattr(life_cycle, "startup", startup)
     monkeypatch.setattr(life_cycle, "Member", Mock())
     monkeypatch.setattr(life_cycle, "lock_directory", lambda *_: 8)
-    monkeypatch.setattr(repair, "load", load)
+    monkeypatch.setattr(life_cycle, "Starter", Starter)
     monkeypatch.setattr(repair, "find_need_of", startup.find_need_of)
     return startup
 
@@ -77,10 +87,10 @@ def test_each_need_starts_a_new_member_after_the_old_one_is_closed(startup):
     host = RecordingHost(FatalError("damage"), None)
     files = Mock()
     host.files_class = lambda: files
-    startup.find_need_of.side_effect = ["damaged", "removed"]
+    startup.find_need_of.side_effect = ["damaged", REMOVED]
     run_members(config_of(repairs_itself=True), host)
     assert " ".join(host.events) == 2 * "+7 served -7 closed repair " + "+8 -8 closed"
-    assert startup.needs == [None, "damaged", "removed"]
+    assert startup.needs == [None, "damaged", REMOVED]
     assert startup.check_directories.call_count == 2
     assert startup.open_data_dir().close.call_count == 2
     assert files.close.mock_calls == [call(8)]
@@ -98,4 +108,3 @@ def test_an_error_is_raised_unless_a_repair_follows(startup, repairs_itself, is_
     with pytest.raises(FatalError, match="damage"):
         run_members(config_of(repairs_itself=repairs_itself), host)
     assert host.events == ["+7", "served", "-7", "closed"]
-    assert startup.recover.called is not repairs_itself

@@ -7,7 +7,6 @@ from prometheus_client.parser import text_string_to_metric_families
 from etcdpy.http.grpc.client import Client
 from etcdpy.http.sockets.listeners import open_listeners
 from etcdpy.pb import rpc_pb2 as rpc
-from etcdpy.server.bootstrap.bootstrap import start_up
 from etcdpy.server.member.member import Member
 from etcdpy.server.member.servers import Listeners
 from etcdpy.server.settings import sources
@@ -17,6 +16,7 @@ from etcdpy.store.disk.files import OsFiles
 from tests.conformance.v3.player import path_of
 from tests.harness.local_member import ANY_PORT
 from tests.harness.ports import free_port
+from tests.harness.start_up import start_up
 
 
 def config_of(*flags):

@@ -24,7 +24,14 @@ from time import perf_counter
 from tests.simulation.whole import runner, scenarios
 
 #: The code whose coverage is reported, and the share of its statements that must run.
-COVERED = ("cluster", "server/healing", "server/bootstrap", "server/member", "server/replica")
+COVERED = (
+    "cluster",
+    "server/healing",
+    "server/bootstrap",
+    "server/member",
+    "server/replica",
+    "server/start",
+)
 COVERED_PERCENT_MIN = 80
 _SOURCE = Path(__file__).parents[3] / "etcdpy"
 

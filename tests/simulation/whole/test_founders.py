@@ -6,7 +6,7 @@ from tests.simulation.whole.launch import BROKEN, simulate
 
 MODULES = """
 from etcdpy.cluster.membership import admission
-from etcdpy.server.member.if_empty import BackupGuard
+from etcdpy.server.start.evidence import Settings
 """
 #: The scenario, the violation and the code of each mutant.
 MUTANTS = {
@@ -30,7 +30,7 @@ MUTANTS = {
     "the backup is ignored": (
         "a_sole_member_restores_its_backup_only_on_request",
         "although it must wait",
-        "async def start(*_): pass\nBackupGuard.wait_or_restore = start",
+        "Settings.heeds_backup = False",
     ),
 }
 

@@ -44,12 +44,12 @@ InternalClient.watch = watch
 #: A restore runs this statement once it has written the data.
 AFTER_RESTORE = """
 import time
-from etcdpy.server.member.if_empty import BackupGuard, log
-def restore(*arguments, restore=BackupGuard._restore):
+from etcdpy.server.start.backup import BackupSource, log
+def restore(*arguments, restore=BackupSource._restore):
     detail = restore(*arguments)
     {}
     return detail
-BackupGuard._restore = restore
+BackupSource._restore = restore
 """
 #: Defects of the v2 store, by the violation that each causes.
 V2_DEFECTS = {
