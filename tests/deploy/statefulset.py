@@ -20,7 +20,7 @@ def objects(kind: str, manifest: str = "") -> list[dict]:
 
 def secrets_of_the_manual() -> list[tuple[str, str]]:
     """Return the name and the key of each Secret that the manual creates."""
-    text = get_block("docs/reference/containers.md", "--from-literal=token").text
+    text = get_block("docs/guides/kubernetes.md", "--from-literal=token").text
     return re.findall(r"create secret generic (\S+) --from-literal=([\w-]+)=", text)
 
 

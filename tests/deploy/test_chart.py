@@ -238,7 +238,7 @@ def test_the_key_jobs_may_be_empty() -> None:
 
 @needs_helm
 def test_the_manual_applies_the_resize_job_alone_first() -> None:
-    block = get_block("docs/reference/containers.md", "--show-only").text
+    block = get_block("docs/guides/kubernetes.md", "--show-only").text
     objects = render({}, "--show-only", re.findall(r"--show-only (\S+)", block)[0])
     kinds = ("ServiceAccount", "Role", "RoleBinding", "Job")
     assert objects.keys() == {f"{kind}-resize" for kind in kinds}
@@ -247,5 +247,5 @@ def test_the_manual_applies_the_resize_job_alone_first() -> None:
 def test_the_notes_give_the_manuals_command_that_replaces_the_other_pods() -> None:
     notes = (CHART / "templates" / "NOTES.txt").read_text()
     notes = notes.replace(" -n {{ .Release.Namespace }}", "").replace("{{ $name }}", "etcdpy")
-    commands = get_block("docs/reference/containers.md", "updateRevision").text.splitlines()
+    commands = get_block("docs/guides/kubernetes.md", "updateRevision").text.splitlines()
     assert [command for command in commands if command not in notes] == []

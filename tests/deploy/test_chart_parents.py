@@ -51,7 +51,7 @@ PARENTS = {
 @needs_helm
 @pytest.mark.parametrize("parent", PARENTS)
 def test_the_values_of_a_parent_are_accepted(parent: str, tmp_path: Path) -> None:
-    manual = (ROOT / "docs/reference/containers.md").read_text()
+    manual = (ROOT / "docs/guides/kubernetes.md").read_text()
     (values,) = re.findall(rf"```yaml\n(etcd:  # for {parent}\n.*?)```", manual, re.S)
     dependency = yaml.safe_load(re.findall(r"`(\{name: etcdpy, .*?\})`", manual)[0])
     chart = {"apiVersion": "v2", "name": "a", "version": "1.0.0", "dependencies": [dependency]}

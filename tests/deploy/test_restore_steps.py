@@ -50,7 +50,7 @@ def test_every_example_uses_the_data_directory_of_the_unit() -> None:
 def calls_of(
     fragment: str, directory: Path, size: int = 3, claims: str = "0 1 2"
 ) -> list[list[str]]:
-    page = "docs/reference/containers.md"
+    page = "docs/guides/kubernetes.md"
     blocks = (get_block(page, one).text for one in ("restore='", fragment))
     script = f"SIZE={size} CLAIMS='{claims}'\n" + _RECORD + "".join(blocks)
     output = subprocess.check_output(

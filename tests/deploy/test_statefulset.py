@@ -150,7 +150,7 @@ def test_the_documented_commands_scale_the_cluster_up_and_down(
     network: Network, pods: list[Pod]
 ) -> None:
     def resize(fragment: str) -> None:
-        first_line = get_block("docs/reference/containers.md", fragment).text.splitlines()[0]
+        first_line = get_block("docs/guides/kubernetes.md", fragment).text.splitlines()[0]
         command = ["/usr/local/bin/etcdctl", *shlex.split(first_line.partition("-- etcdctl")[2])]
         # The strict reconfiguration check rejects removals during a member's first seconds.
         pods[0].wait_until(lambda: pods[0].run(*command).returncode == 0, fragment)

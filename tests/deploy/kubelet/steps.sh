@@ -1,6 +1,6 @@
 # Sourced by chart.sh. The steps up to `one_member` share one cluster and one list of acknowledged writes; `from_030` creates it.
 every='from_030 password immutable guard applied from_main password immutable cure one_member parents'
-page=reference/containers
+page=guides/kubernetes
 on 1 'cat >/root/writer.py' <<'E'
 import base64, json, sys, time, urllib.request
 host, log = sys.argv[1:]; token = ""
