@@ -34,6 +34,7 @@ OTHER_FLAGS = {
     "etcd-servers-overrides",
     "ignore-preflight-errors",
     "no-deps",  # of pip
+    "clear",  # of venv
     *("ignore-vuln", "osv-url"),  # of pip-audit
     *("notes", "verify-tag"),  # of gh
     "http1",  # of curl, as `--http1.1`

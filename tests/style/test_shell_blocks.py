@@ -25,6 +25,7 @@ _REASONS = {
     "runs this suite": {"README.md": ("make test",), "CONTRIBUTING.md": ("make test",)},
     "is the first command of the production page": {"README.md": ("etcdpy init",)},
     "is the same as a step of the restore": {"docs/runbooks/replace-a-member.md": ("systemctl",)},
+    "is the same as on the install page": {"docs/start/tutorial.md": ("etcdpy\n",)},
     "installs system packages": {
         "docs/start/install.md": (*("micromamba create", "apt-get install gcc", "apt-get update"),),
     },
@@ -36,15 +37,15 @@ _REASONS = {
         "docs/reference/import.md": ("/var/lib/etcdpy &&\nsystemctl start",),
     },
     "needs Docker or Kubernetes": {
-        "docs/guides/kubernetes.md": ("docker push", "backup.key", "--wait -f values.yaml"),
-        "docs/reference/containers.md": ("updateRevision", "--show-only", "k3s server"),
+        "docs/guides/kubernetes.md": (
+            *("docker push", "backup.key", "--wait -f values.yaml"),
+            *("updateRevision", "--show-only", "k3s server"),
+        ),
     },
     "needs systemd, Docker or Kubernetes; tests/deploy runs the members or renders the chart": {
         "docs/guides/systemd.md": ("systemctl enable",),
         "docs/guides/kubernetes.md": (
             *("docker run", "endpoint health", "--set-string", "helm upgrade"),
-        ),
-        "docs/reference/containers.md": (
             *("--from-literal=token", "restore='", "run --rm", "rollout undo"),
             *("resize 5", "resize 3"),
         ),
@@ -76,12 +77,14 @@ _REASONS = {
     },
     "needs systemd; tests/deploy/package.sh runs it": {
         "docs/start/production-cluster.md": ("make package",),
-        "docs/guides/upgrade.md": ("apt-get install", "etcdpy init", "--restart ||", "--build"),
+        "docs/guides/upgrade.md": (
+            *("snapshot save", "etcdpy init", "apt-get install", "--restart ||", "--build"),
+        ),
     },
     "needs jq; tests/server/audit runs it": {"docs/guides/audit-log.md": ("as $key", "uniq -c")},
     "tests/packaging tests it": {
         "docs/start/install.md": ("--no-deps",),
-        "docs/guides/upgrade.md": ("pip install",),
+        "docs/guides/upgrade.md": ("ETCDPY_COMPILE",),
     },
     "tests/cli/init/test_run.py runs it": {"docs/start/production-cluster.md": ("init trial",)},
     "tests/acceptance/test_v2_migration.py runs it": {
@@ -196,7 +199,7 @@ def test_a_failing_command_fails_its_block(machine: Machine) -> None:
 
 
 @pytest.mark.soak
-@runs("docs/start/tutorial.md", default="etcdpy\n")
+@runs("docs/start/install.md", default="etcdpy\n")
 @runs("docs/guides/bootstrap.md", other="--name a")
 def test_two_members_start_side_by_side(machine: Machine, default: str, other: str) -> None:
     machine.serve(default)
@@ -522,6 +525,16 @@ def test_both_forms_of_exec_watch_see_the_key(machine: Machine, block: str) -> N
 @runs("docs/start/install.md", block="etcdpy --version")
 def test_pip_installs_the_programs(checkout: Machine, block: str) -> None:
     assert "etcd Version: " in checkout.run(f"cd src\n{block}")
+
+
+@pytest.mark.soak
+@runs("docs/guides/upgrade.md", block="pip install .")
+def test_an_upgrade_replaces_the_python_of_an_earlier_attempt(
+    checkout: Machine, block: str
+) -> None:
+    programs = f"{block.splitlines()[0].split()[-1]}/bin"
+    checkout.run(f"mkdir -p {programs}; ln -s /bin/false {programs}/python3")
+    assert "etcdpy Version: " in checkout.run(f"cd src\n{block}{programs}/etcdpy --version")
 
 
 @pytest.mark.soak
