@@ -30,17 +30,14 @@ OUTPUTS = {
 examples = pytest.mark.parametrize("path", python_files("examples"), ids=lambda path: path.stem)
 
 
-@pytest.mark.parametrize(
-    ("page", "section"), [("python.md", "guides"), ("python-clients.md", "reference")]
-)
 def test_the_blocks_of_the_guide_run_in_order(
-    page: str, section: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """tests/testing/test_plugin.py runs those for etcd3 and aetcd, which are not installed here."""
     monkeypatch.chdir(tmp_path)
     skipped = [library_block("etcd3"), library_block("aetcd")]
     scope = {}
-    for block in python_blocks(page, section):
+    for block in python_blocks("python.md"):
         if block not in skipped:
             exec(block, scope)
 

@@ -37,14 +37,14 @@ def run_pytest(directory: Path, *options: str, python: Path | None = None, **var
     return result.stdout
 
 
-def python_blocks(page: str, section: str = "guides") -> list[str]:
-    """Return the Python blocks of a page in a section of the manual."""
-    text = (ROOT / "docs" / section / page).read_text()
+def python_blocks(page: str) -> list[str]:
+    """Return the Python blocks of a guide."""
+    text = (ROOT / "docs/guides" / page).read_text()
     return re.findall(r"^```python\n(.*?)^```", text, re.MULTILINE | re.DOTALL)
 
 
 def library_block(module: str) -> str:
     """Return the block of the manual that uses another client library."""
     pattern = re.compile(rf"^(?:import|from) {module}\b", re.MULTILINE)
-    (block,) = filter(pattern.search, python_blocks("python-clients.md", "reference"))
+    (block,) = filter(pattern.search, python_blocks("python.md"))
     return block
