@@ -108,7 +108,7 @@ def test_a_reported_member_passes_its_state_to_no_peer_even_after_a_restart(tmp_
         c.kill()
 
         # Only `c` can win the election, and `b` needs a snapshot.
-        c.constants[CHECKS + "REPORT_INTERVAL_S"] = 0.5
+        c.constants["etcdpy.server.healing.diverged_state.REMINDER_INTERVAL_S"] = 0.5
         c.launch()
         b.launch()
 

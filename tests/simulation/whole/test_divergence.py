@@ -5,7 +5,7 @@ import pytest
 from tests.simulation.whole.launch import BROKEN, simulate
 
 IMPORTS = """
-from etcdpy.server.healing import consistency, divergence, state_fetching
+from etcdpy.server.healing import diverged_state, divergence, state_fetching
 from etcdpy.server.member.key_refusal import KeyRefusal
 """
 #: The scenario, the violation and the code of each mutant.
@@ -18,7 +18,7 @@ MUTANTS = {
     "a restart forgets the verdict": (
         "a_diverged_member_serves_no_keys_but_votes",
         "has diverged, but answers",
-        "consistency.mark_diverged = lambda _: None",
+        "diverged_state.mark_diverged = lambda _: None",
     ),
     "a diverged member counts towards a majority": (
         "members_do_not_take_each_other_out_of_service",
