@@ -33,7 +33,7 @@ def watch(member, *keys):
 def revoke_and_write(member):
     revoke = rpc.AuthRoleRevokePermissionRequest(role="a", key=b"a")
     member.do("Auth/RoleRevokePermission", revoke, member.root)
-    member.caller.methods[b"/etcdserverpb.Watch/Watch"].recheck()
+    member.caller.watches.recheck()
     put(member.backend, b"a", b"b")
 
 
