@@ -2,6 +2,7 @@
 
 from typing import Final
 
+from etcdpy.base.go.grpc_codes import Code
 from etcdpy.client.core.responses import MessageFields
 from etcdpy.http.grpc.client_call import CallResult, Status
 from etcdpy.http.http2.hpack import Field
@@ -53,6 +54,18 @@ class Credentials:
         # Clear the flag after setting the token, because other threads read both without a lock.
         self.needs_login = False
         return None
+
+    def skip_login_after(self, code: int) -> bool:
+        """Use the password as the token if a login has stalled with `code`; return whether it has.
+
+        Without a quorum no login succeeds, but a member accepts this token for its own copy of a
+        snapshot. Any other call rejects it, which causes a new login.
+        """
+        if not self.needs_login or code not in (Code.DEADLINE_EXCEEDED, Code.UNAVAILABLE):
+            return False
+        self.metadata = tuple((b"token", basic) for _, basic in self.v2_metadata)
+        self.needs_login = False
+        return True
 
     def expire_on(self, error: str, sent: tuple[Field, ...] | None = None) -> bool:
         """Discard the token if a new one would cure this error, and return whether it would.

@@ -31,7 +31,7 @@ class V3Users:
         """`linearized` waits until this member has applied every acknowledged write."""
         self.tokens = tokens
         self.secrets = secrets
-        self.linearized = linearized
+        self._linearized = linearized
         self._kv_machine = kv_machine
         self._raft = raft
         self._digest = new_keyed_hasher()
@@ -74,19 +74,27 @@ class V3Users:
             return credentials.name.encode("utf-8", "surrogateescape")
         return self.tokens.peek(token_of(caller))
 
+    def has_verified_password(self, caller: Caller) -> bool:
+        """Return whether `is_root_caller` has accepted a caller's present password."""
+        credentials = read_basic(caller.authorization)
+        if credentials is None:
+            return False
+        name = self.peek_name(caller)
+        return self._verified.get(name) == self._digest_of(name, credentials.password)
+
     async def wait_for_login(self, token: bytes) -> None:
         """Wait until this member has applied the login that issued a token.
 
         Raises: EtcdError if the login may be newer than this member's state and there is no quorum.
         """
         if index_of(token) > self._raft.applied:
-            await self.linearized()
+            await self._linearized()
 
     async def _is_root_password(
         self, name: bytes, password: bytes, requester: Requester | None
     ) -> bool:
         hashed = self._find_hash(name)
-        digest = self._digest(b"%b:%b" % (self._digest(hashed), password))
+        digest = self._digest_of(name, password)
         if self._verified.get(name) == digest and self.is_root(name):
             return True
         text = password.decode("utf-8", "surrogateescape")
@@ -99,6 +107,9 @@ class V3Users:
             return False
         self._remember(name, digest)
         return True
+
+    def _digest_of(self, name: bytes, password: bytes) -> bytes:
+        return self._digest(b"%b:%b" % (self._digest(self._find_hash(name)), password))
 
     def _remember(self, name: bytes, digest: bytes) -> None:
         """Cache a correct password, and forget those of former root users."""

@@ -127,12 +127,12 @@ class _Users:
         return b""
 
     def _find_v3(self, caller: Caller, *, is_admitted: bool) -> bytes:
-        """A password counts only if the request was admitted, which shows that it is correct."""
+        """A password counts only if it is known to be correct, as in an admitted request."""
         users = self._v3.users
         if not users.is_enabled:
             return b""
         has_password = read_basic(caller.authorization) is not None
-        if has_password and not is_admitted:
+        if has_password and not (is_admitted or self._v3.has_verified_password(caller)):
             return b""
         name = self._v3.peek_name(caller)
         has_token = bool(caller.authorization) and not has_password

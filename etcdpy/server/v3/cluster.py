@@ -24,7 +24,6 @@ from etcdpy.server.v3.errors import rpc_error_of
 from etcdpy.server.v3.lease.leader_queries import LeaderQueries
 from etcdpy.server.v3.lease.lessor import TimeLeft
 from etcdpy.server.v3.messages import parse
-from etcdpy.server.v3.waiters import wait_for_read_index
 from etcdpy.tree.stored_membership import Member, MembershipFailure
 
 _NO_REVISION: Final = 0
@@ -108,13 +107,6 @@ class _Change(AsyncMethod):
         raise NotImplementedError
 
 
-async def _check_root(context: ServiceContext, call: Call) -> None:
-    """Require the root role, checked after a read index. Raises: EtcdError."""
-    if context.users.is_enabled:
-        await wait_for_read_index(context.backend)
-        context.check_root(call)
-
-
 class MemberAdd(_Change):
     """Adds a voting member or a learner."""
 
@@ -122,7 +114,7 @@ class MemberAdd(_Change):
         """Handle a MemberAddRequest."""
         request = parse(rpc_pb2.MemberAddRequest, message)
         urls = _read_urls(request.peerURLs)
-        await _check_root(self._context, call)
+        self._context.check_root(call)
         changes = self._context.backend.reconfiguration
         member = await changes.add(urls, is_learner=request.isLearner)
         return rpc_pb2.MemberAddResponse(member=_to_proto([member])[0])
@@ -134,7 +126,7 @@ class MemberRemove(_Change):
     async def change(self, call: Call, message: bytes) -> rpc_pb2.MemberRemoveResponse:
         """Handle a MemberRemoveRequest."""
         request = parse(rpc_pb2.MemberRemoveRequest, message)
-        await _check_root(self._context, call)
+        self._context.check_root(call)
         await self._context.backend.reconfiguration.remove(request.ID)
         return rpc_pb2.MemberRemoveResponse()
 
@@ -146,7 +138,7 @@ class MemberUpdate(_Change):
         """Handle a MemberUpdateRequest."""
         request = parse(rpc_pb2.MemberUpdateRequest, message)
         urls = _read_urls(request.peerURLs)
-        await _check_root(self._context, call)
+        self._context.check_root(call)
         await self._context.backend.reconfiguration.update(request.ID, urls)
         return rpc_pb2.MemberUpdateResponse()
 
@@ -161,7 +153,7 @@ class MemberPromote(_Change):
     async def change(self, call: Call, message: bytes) -> rpc_pb2.MemberPromoteResponse:
         """Handle a MemberPromoteRequest."""
         request = parse(rpc_pb2.MemberPromoteRequest, message)
-        await _check_root(self._context, call)
+        self._context.check_root(call)
         changes = self._context.backend.reconfiguration
         changes.get_learner(request.ID)  # raises unless the member is a learner
         reply: asyncio.Future[TimeLeft] = asyncio.get_running_loop().create_future()
@@ -185,7 +177,7 @@ class MoveLeader(AsyncMethod):
         request = parse(rpc_pb2.MoveLeaderRequest, message)
         self._context.check_available(call)
         try:
-            await _check_root(self._context, call)
+            self._context.check_root(call)
             await self._context.backend.move_leader(request.targetID)
         except EtcdError as error:
             raise rpc_error_of(error) from None

@@ -5,7 +5,7 @@ depend on the store.
 Source: spec/v3/kv.md.
 """
 
-from functools import partial
+from contextlib import suppress
 
 from etcdpy.http.grpc.calls import Call
 from etcdpy.http.grpc.methods import Method
@@ -22,6 +22,7 @@ from etcdpy.pb.requests import (
 )
 from etcdpy.pb.single_key import SingleKeyTxn, find_lookup, maybe_read_txn
 from etcdpy.pb.txn import TxnRequest, read_txn
+from etcdpy.pb.wire import MalformedError
 from etcdpy.server.v3.context import Proposal, ServiceContext, Unary
 from etcdpy.server.v3.deletions import DeletingProposal
 from etcdpy.server.v3.prechecks import propose_checked
@@ -55,10 +56,10 @@ class Range(Unary):
     def handle_request(self, call: Call, message: bytes) -> None:
         """Handle a RangeRequest."""
         context = self._context
-        key, is_serializable = find_lookup(message)
+        key, is_local = find_lookup(message)
         if key:
-            context.check_available(call, is_for_learners=is_serializable)
-            if is_serializable:
+            context.check_available(call, is_for_learners=is_local)
+            if is_local:
                 look_up(context, call, key)
             else:
                 context.backend.linearize(LinearizableLookup(context, call, key))
@@ -133,14 +134,28 @@ class Txn(Unary):
         if ranges is None:
             propose_checked(context, call, Command(TXN, request, message))
             return
-        if not ranges and request.compare:
-            is_serializable = False
-        else:
-            is_serializable = all(operation.serializable for operation in ranges)
-        if is_serializable:
+        if _are_serializable(request, ranges):
             read(context, call, request)
         else:
             context.backend.linearize(LinearizableRead(context, call, request))
+
+
+def is_serializable(path: bytes, message: bytes) -> bool:
+    """Return whether the request for a method is a read that accepts this member's own copy."""
+    with suppress(MalformedError):
+        if path in (b"/etcdserverpb.KV/Range", b"/etcdserverpb.KV/RangeStream"):
+            return read_range(message).serializable
+        if path == b"/etcdserverpb.KV/Txn":
+            request = read_txn(message)
+            ranges = _find_ranges(request)
+            return ranges is not None and _are_serializable(request, ranges)
+    return False
+
+
+def _are_serializable(request: TxnRequest, ranges: list[RangeRequest]) -> bool:
+    if not ranges and request.compare:
+        return False
+    return all(operation.serializable for operation in ranges)
 
 
 def _find_ranges(request: TxnRequest) -> list[RangeRequest] | None:
@@ -162,11 +177,8 @@ class Compact(Unary):
         context = self._context
         context.check_available(call)
         kind = PhysicalCompaction if request.physical else Proposal
-        command = Command(COMPACT, request, message)
-        context.as_root(call, partial(self._propose, kind, call, command))
-
-    def _propose(self, kind: type[Proposal], call: Call, command: Command) -> None:
-        self._context.propose_for(kind(self._context, call), command)
+        context.check_root(call)
+        context.propose_for(kind(context, call), Command(COMPACT, request, message))
 
 
 class PhysicalCompaction(Proposal):

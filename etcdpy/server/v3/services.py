@@ -16,6 +16,7 @@ from etcdpy.server.v3.auto_compaction import start_compactor
 from etcdpy.server.v3.backend import Backend
 from etcdpy.server.v3.cluster import cluster_methods
 from etcdpy.server.v3.context import ServiceContext
+from etcdpy.server.v3.guard import guard
 from etcdpy.server.v3.kv import kv_methods
 from etcdpy.server.v3.lease.leader_queries import LeaderQueries
 from etcdpy.server.v3.lease.lessor import Lessor
@@ -24,7 +25,6 @@ from etcdpy.server.v3.maintenance.service import maintenance_methods
 from etcdpy.server.v3.quota_alarm import QuotaAlarm, start_disarming
 from etcdpy.server.v3.require_leader import LeaderMonitor
 from etcdpy.server.v3.scheduler import Scheduler
-from etcdpy.server.v3.v2_root import require_v2_root
 from etcdpy.server.v3.watch.dispatcher import Dispatcher, Schedulers
 from etcdpy.server.v3.watch.memory import WatchMemory
 from etcdpy.server.v3.watch.service import WatchMethod
@@ -79,4 +79,4 @@ def methods_of(
         **maintenance_methods(context),
         **(others or {}),
     }
-    return {path: require_v2_root(backend, path, method) for path, method in methods.items()}
+    return {path: guard(context, path, method) for path, method in methods.items()}

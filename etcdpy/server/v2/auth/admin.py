@@ -5,21 +5,13 @@ from etcdpy.base.errors import EtcdError
 from etcdpy.http.messages import wire
 from etcdpy.http.messages.wire import Caller, Response
 from etcdpy.server.access.checks import Access
-from etcdpy.server.access.policy import OUTSIDE_APIS, V2_ADMINISTRATION, V3_ROOT, Rule
+from etcdpy.server.access.policy import OUTSIDE_APIS, V2_ADMINISTRATION, Rule
 from etcdpy.server.v2 import internal_error_log
 
 
 async def authorize_admin_route(access: Access, caller: Caller, path: bytes) -> Response | None:
     """Return the error response for a cluster-wide v2 route, or None if the caller may use it."""
-    rule = V2_ADMINISTRATION[access.policy.counted_mode()]
-    if rule is V3_ROOT and (caller.authorization or caller.certificate_names):
-        # Wait until the local tree is up to date, so that a role revoked through another member
-        # takes effect here.
-        try:
-            await access.v3.linearized()
-        except EtcdError as error:
-            return _response_of(error)
-    return await _authorize(access, rule, caller, path)
+    return await _authorize(access, V2_ADMINISTRATION[access.policy.counted_mode()], caller, path)
 
 
 async def authorize_shared_route(access: Access, caller: Caller, path: bytes) -> Response | None:

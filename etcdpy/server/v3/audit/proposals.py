@@ -20,6 +20,7 @@ from etcdpy.server.audit import fields
 from etcdpy.server.audit.log import AuditLog
 from etcdpy.server.v3.audit.reasons import error_of, reason_of
 from etcdpy.server.v3.audit.subjects import describe_applied, describe_attempt
+from etcdpy.server.v3.context import Proposal
 from etcdpy.server.v3.waiters import CallWaiter
 
 _ALARM_PATH: Final = b"/etcdserverpb.Maintenance/Alarm"
@@ -150,6 +151,8 @@ class AuditedProposal:
         try:
             if not isinstance(error, V3Error):
                 self._audit.record_unknown(self._start, self._command, error.cause)
+            elif isinstance(self._waiter, Proposal) and self._waiter.will_repeat_after(error):
+                self.withdraw()  # the second attempt decides
             elif self._call is None or not self._call.sender.origin.is_internal:
                 # The rejection of an internal call is recorded by its lock or election instead.
                 self._audit.record_rejected(self._start, self._command, error)

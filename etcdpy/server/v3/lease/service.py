@@ -39,7 +39,7 @@ from etcdpy.server.v3.context import Proposal, ResponseJob, ServiceContext, Unar
 from etcdpy.server.v3.deletions import DeletingProposal
 from etcdpy.server.v3.errors import NO_LEADER, rpc_error_of, stream_decode_error
 from etcdpy.server.v3.lease.leader_queries import LeaderQueries
-from etcdpy.server.v3.lease.lessor import NO_LEASE, Lessor, TimeLeft
+from etcdpy.server.v3.lease.lessor import Lessor, TimeLeft
 from etcdpy.server.v3.messages import parse
 from etcdpy.server.v3.require_leader import LeaderMonitor
 from etcdpy.server.v3.responses import ResponseBody
@@ -348,13 +348,7 @@ class _TimeToLiveWaiter(CallWaiter):
         self._request = request
 
     def finish(self, left: TimeLeft, /) -> None:
-        """Respond, after a read index if the lease's keys were requested."""
-        if not self._request.keys or left == NO_LEASE:
-            self._respond(left)
-        else:
-            self._context.after_read_index(self.call, partial(self._respond, left))
-
-    def _respond(self, left: TimeLeft) -> None:
+        """Send the response."""
         self._context.scheduler.add(ResponseJob(self.call, self._encode(left)))
 
     def _encode(self, left: TimeLeft) -> Work[ResponseBody]:
@@ -382,7 +376,7 @@ class _TimeToLiveWaiter(CallWaiter):
 
 
 class Leases(Unary):
-    """Lists the leases known to this member. The leader sorts them by expiry time."""
+    """Lists the leases. The leader sorts them by expiry time."""
 
     def __init__(self, context: ServiceContext, lessor: Lessor) -> None:
         super().__init__(context)

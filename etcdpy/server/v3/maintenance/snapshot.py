@@ -26,9 +26,12 @@ from etcdpy.http.grpc.request_head import GZIP
 from etcdpy.http.overload.stalls import Stall
 from etcdpy.mvcc.store import Store
 from etcdpy.pb import tags
+from etcdpy.pb.errors import AUTH_FAILED, V3Error
 from etcdpy.pb.generated import rpc_pb2
-from etcdpy.pb.snapshot_v2 import ALLOW_MISSING_V2, V2Content, encode_content
+from etcdpy.pb.snapshot_v2 import ALLOW_MISSING_V2, OWN_COPY, V2Content, encode_content
 from etcdpy.pb.wire import MalformedError, length_delimited, number_field, varint
+from etcdpy.server.access.checks import v3_caller
+from etcdpy.server.access.v2.authorizer import read_basic
 from etcdpy.server.v3.auth.admin import as_admin
 from etcdpy.server.v3.context import ServiceContext
 from etcdpy.server.v3.errors import decode_error, fail_call, rpc_error_of
@@ -73,6 +76,9 @@ class Snapshot(Method):
             raise decode_error(error) from None
         self._context.check_available(call, is_for_learners=True)
         call.state = _SnapshotJob(self._context, call)
+        if self._context.users.is_enabled and _offers_password(call):
+            call.state.start_if_root()
+            return
         try:
             as_admin(self._context, call, call.state.start)
         except EtcdError as error:
@@ -91,6 +97,10 @@ class Snapshot(Method):
         call.state.close()
 
 
+def _offers_password(call: Call) -> bool:
+    return OWN_COPY in call.head.metadata and read_basic(call.head.token or b"") is not None
+
+
 class _SnapshotJob:
     """A job that generates and sends one snapshot. While `is_blocked`, it waits for its client."""
 
@@ -99,7 +109,7 @@ class _SnapshotJob:
         self._scheduler = context.scheduler
         self._readers = context.held_history.readers
         self._access = context.backend.access
-        self._v2_check: asyncio.Task[None] | None = None
+        self._root_check: asyncio.Task[None] | None = None
         self._is_v2_root = False
         self._v2_bucket: V2Bucket | None = None
         self._v2_content = b""  # sent in the first response only
@@ -114,10 +124,26 @@ class _SnapshotJob:
         self._began_ns = perf_counter_ns()
         self._work = self._run(context)
 
+    def start_if_root(self) -> None:
+        """Call `start` if the call has the password of a root user of v3, and otherwise fail it."""
+        self._root_check = spawn(self._check_v3_root(), "v3 root check")
+
+    async def _check_v3_root(self) -> None:
+        try:
+            if not await self._access.v3.is_root_caller(v3_caller(self._call)):
+                raise V3Error(AUTH_FAILED)
+        except Exception as error:
+            self._root_check = None
+            self.close()
+            fail_call(self._call, error)
+        else:
+            self._root_check = None
+            self.start()
+
     def start(self) -> None:
         """Begin, after checking the caller's v2 credentials if the v2 store is protected."""
         if self._access.guards_v2_snapshot():
-            self._v2_check = spawn(self._check_v2_root(), "v2 root check")
+            self._root_check = spawn(self._check_v2_root(), "v2 root check")
         else:
             self._scheduler.add(self)
 
@@ -126,7 +152,7 @@ class _SnapshotJob:
             self._is_v2_root = await self._access.may_save_v2(self._call)
         except Exception as error:
             fail_call(self._call, error)
-        self._v2_check = None
+        self._root_check = None
         self._scheduler.add(self)  # also closes the job if the call has failed
 
     def step(self) -> bool:
@@ -171,9 +197,9 @@ class _SnapshotJob:
         """Stop generating the file and unpin the history."""
         self._work.close()  # the generator refers to this object and holds pages of the file
         self.is_blocked = False
-        if self._v2_check is not None:
-            self._v2_check.cancel()
-            self._v2_check = None
+        if self._root_check is not None:
+            self._root_check.cancel()
+            self._root_check = None
         if self._v2_bucket is not None:
             self._v2_bucket.close()
             self._v2_bucket = None

@@ -79,7 +79,9 @@ class Source:
     def has_auth(self) -> bool:
         """Return whether the first endpoint that responds has v2 authentication enabled."""
         with suppress(AllFailedError, ValueError, LookupError, TypeError):
-            response = self.client.request(HttpRequest("GET", "/v2/auth/enable"), self._limits)
+            # A lost quorum must not look like a store without authentication.
+            request = HttpRequest("GET", "/v2/auth/enable?quorum=false")
+            response = self.client.request(request, self._limits)
             return bool(json.loads(response.body)["enabled"])
         return False
 
