@@ -34,10 +34,12 @@ def normal(data: bytes) -> str:
     first, *lines = head.split("\r\n")
     own_length = f"Content-Length: {len(body)}"
     lines = ["Content-Length: <the body's>" if line == own_length else line for line in lines]
+    if " 401 " in first and not body:  # a HEAD has the length of the cause that is removed below
+        lines = [re.sub(r"(?<=^Content-Length: )\d+", "<a GET's>", line) for line in lines]
     text = "\r\n".join([first, *sorted(lines)]) + "\r\n\r\n" + body
     for pattern, name in _VARYING:
         text = pattern.sub(name, text)
-    return of_any_release(text)
+    return of_any_release(corrections.without_missing_role(text))
 
 
 @dataclass(frozen=True, slots=True)

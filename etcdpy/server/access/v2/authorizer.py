@@ -171,7 +171,9 @@ class Authorizer:
                 return grant_of(self.store.peek_permissions(roles), key, is_write=is_write)
         what = "unauthenticated user on resource" if user is None else f"user {user.name} on key"
         _log.warning("auth: invalid access for %s %s.", what, _shown(key))
-        raise EtcdError(UNAUTHORIZED, INSUFFICIENT_CREDENTIALS)
+        if user is None:  # a guest has to log in, as etcd's text says
+            raise EtcdError(UNAUTHORIZED, INSUFFICIENT_CREDENTIALS)
+        raise lack_of_permission(is_write=is_write, is_recursive=is_recursive)
 
     async def is_root(self, caller: Caller, path: bytes) -> bool:
         """Return whether a caller has the root role of the v2 API. `path` is used only for logging.
@@ -279,6 +281,14 @@ class Authorizer:
             return None
         _log.debug("auth: authenticated user %s by cert common name.", stored_user.name)
         return stored_user.user
+
+
+def lack_of_permission(*, is_write: bool, is_recursive: bool) -> EtcdError:
+    """Return the error for a caller whose roles are at fault, and not its password."""
+    verb = b"write" if is_write else b"read"
+    what = b"the keys below this path" if is_recursive else b"this key"
+    cause = b"%b: you have no role that may %b %b" % (INSUFFICIENT_CREDENTIALS, verb, what)
+    return EtcdError(UNAUTHORIZED, cause)
 
 
 def role_names_of(user: User | None, caller: Caller) -> tuple[str, ...]:

@@ -19,6 +19,7 @@ from etcdpy.http.exchange import Exchange
 from etcdpy.http.messages.wire import Caller
 from etcdpy.server.access.checks import Access
 from etcdpy.server.access.policy import ANYONE, V2_KEYS, V2_ROLES, V3_ROOT, Rule
+from etcdpy.server.access.v2.authorizer import lack_of_permission
 from etcdpy.server.access.v2.rules import GUEST, RolePermissions
 from etcdpy.server.v2.plans import key_of
 
@@ -81,7 +82,8 @@ class OpenWatches:
         self._logins: dict[OpenWatch, _Login | None] = {}
         # The present grants of each login. Unless `recheck` finds other ones, its watches stay.
         self._grants: dict[_Login, _Grants] = {}
-        self._denial = EtcdError(UNAUTHORIZED, INSUFFICIENT_CREDENTIALS)  # shared, and never raised
+        # Shared, and never raised.
+        self._denial = lack_of_permission(is_write=False, is_recursive=False)
         # Each held watch has its error, or None if its credentials have to be checked.
         self._held: OrderedDict[OpenWatch, EtcdError | None] = OrderedDict()
         # The results of the task's checks, so that a thousand watches share one password check.
