@@ -60,7 +60,7 @@ class Row(NamedTuple):
 
 
 def offline_commands():
-    for place in etcdpy_main._OFFLINE_COMMANDS.values():
+    for place in etcdpy_main.OFFLINE_COMMANDS.values():
         module, _, name = place.partition(":")
         yield getattr(import_module(f"etcdpy.cli.{module}"), name)
     yield offline.Command("snapshot restore", "FILE", "", "", snapshot_command.FLAGS, print)

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from etcdpy.cli import main
+from etcdpy.cli.etcdctl import etcdutl
 from etcdpy.cli.etcdctl.parsing.command_table import COMMANDS, flags_of
 from etcdpy.cli.etcdctl.v2.command_table import COMMANDS as OLD_COMMANDS
 from etcdpy.cli.etcdctl.v2.command_table import ROOT as OLD_ROOT
@@ -103,8 +104,9 @@ def test_a_document_names_only_flags_that_exist(path: Path) -> None:
     known = {field.flag for field in FIELDS} | OTHER_FLAGS | {*NO_EFFECT_FLAGS, *NEW_NAMES}
     known |= set(tcp_gateway.FLAGS) | set(grpc_proxy_command.FLAGS) | set(play_command.FLAGS)
     known |= {flag.name for command in COMMANDS for flag in flags_of(command)}
-    known |= {flag.name for command in (OLD_ROOT, *OLD_COMMANDS) for flag in command.flags}
-    for place in main._OFFLINE_COMMANDS.values():
+    for command in (OLD_ROOT, *OLD_COMMANDS, *etcdutl.COMMANDS):
+        known |= {name for flag in command.flags for name in (flag.name, flag.shorthand)}
+    for place in main.OFFLINE_COMMANDS.values():
         module, _, name = place.partition(":")
         known |= {flag.name for flag in getattr(import_module(f"etcdpy.cli.{module}"), name).flags}
     assert set(_FLAG.findall(path.read_text())) <= known

@@ -18,7 +18,7 @@ from etcdpy.cli.common import command as offline_command
 from etcdpy.cli.etcdctl import etcdctl, etcdutl
 from etcdpy.cli.etcdctl.errors import CtlError
 from etcdpy.cli.etcdctl.v2 import etcdctl as v2_etcdctl
-from etcdpy.cli.main import _OFFLINE_COMMANDS
+from etcdpy.cli.main import OFFLINE_COMMANDS
 from etcdpy.cli.play import command as play_command
 from etcdpy.cli.restore import snapshot_command
 from etcdpy.cli.serve import grpc_proxy_command, tcp_gateway
@@ -67,8 +67,8 @@ def check_server(arguments: list[str]) -> None:
     if arguments[:1] == ["play"]:
         play_command.parse(arguments[1:])
         return
-    if arguments and arguments[0] in _OFFLINE_COMMANDS:
-        place = _OFFLINE_COMMANDS.get(" ".join(arguments[:2]), _OFFLINE_COMMANDS[arguments[0]])
+    if arguments and arguments[0] in OFFLINE_COMMANDS:
+        place = OFFLINE_COMMANDS.get(" ".join(arguments[:2]), OFFLINE_COMMANDS[arguments[0]])
         module, _, name = place.partition(":")
         parsed = getattr(import_module(f"etcdpy.cli.{module}"), name)._replace(run=lambda _: 0)
         assert offline_command.run(parsed, arguments, lambda _: Config()) == 0, arguments
