@@ -200,11 +200,12 @@ class World:
 
     def setup_requests(self) -> Iterator[Request]:
         """Yield the requests that replace any earlier users and roles, and enable auth."""
+        for user in self._roles:  # first, because only etcdpy revokes a role that it deletes
+            yield Request("DELETE", f"{AUTH}/users/{user}")
         for role, permissions in self._permissions.items():
             yield Request("DELETE", f"{AUTH}/roles/{role}")
             yield put(f"/roles/{role}", {"role": role, "permissions": {"kv": permissions}})
         for user, roles in self._roles.items():
-            yield Request("DELETE", f"{AUTH}/users/{user}")
             body = {"user": user, "password": "pw", "roles": roles}
             yield put(f"/users/{user}", body)
         yield put("/enable")

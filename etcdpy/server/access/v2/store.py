@@ -91,6 +91,10 @@ class AuthStore:
         """Return a user, None if there is none of that name."""
         return self._version(name, self._find(USERS, name))
 
+    def peek_version(self, name: str) -> StoredUser | None:
+        """Like `find_user`, but without counting a read."""
+        return self._version(name, self._peek(USERS, name))
+
     def find_current_version(self, known: StoredUser) -> StoredUser | None:
         """Return the current version of a user, which is `known` itself if it has not changed."""
         file = self._find(USERS, known.name)
