@@ -15,7 +15,8 @@ BAD_ARGUMENTS: Final = 128
 
 PUT_NEEDS_VALUE: Final = "put command needs 1 argument and input from stdin or 2 arguments"
 UNKNOWN_RESULT: Final = (
-    "the result is unknown: the write may have been applied, so check before you repeat it"
+    "the result is unknown: the write may have been applied, or may still be;"
+    " repeat it only if applying it twice is safe"
 )
 
 
