@@ -34,8 +34,6 @@ KUBERNETES: Selection = {
 README: Selection = {
     ("curl: GET", "req/s"): "v2 GET, a new connection each, as with curl",
     ("curl: PUT", "req/s"): "v2 PUT, a new connection each, as with curl",
-    (f"{v2_clients.REPLICATED}, 64 conn", "req/s"): "v2 PUT from 64 clients, 3 members",
-    **_production("PUT by curl", "req/s", "v2 PUT, a curl process each, production cluster"),
     ("Kubernetes, busy, 3 members", "req/s"): "v3, the load of Kubernetes, 3 members",
 }
 FEW_CLIENTS: Selection = {
