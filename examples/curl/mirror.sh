@@ -1,5 +1,7 @@
 #!/bin/sh
 # Keep a directory's listing in a file, and run a command each time that the file changes.
+# The file keeps its mode, and also its owner and group if this script may set them. A new file gets
+# its mode from the umask. If FILE is a symbolic link, its target is replaced.
 : "${2?usage: mirror.sh DIRECTORY FILE [COMMAND...]}"
 . "$(dirname "$0")/v2.sh" || exit
 directory=$(v2_escape "/${1#/}") || exit

@@ -1,4 +1,4 @@
-"""The machine of a reader of the curl guide, who runs its scripts from cron and a terminal.
+"""The machine of a reader of the manual, who runs its curl scripts from cron and a terminal.
 
 Only the scripts' default address and their pauses are changed.
 """
@@ -7,6 +7,7 @@ import json
 import os
 import pty
 import re
+import shlex
 import shutil
 import subprocess
 from collections.abc import Iterator
@@ -20,12 +21,16 @@ from tests.harness.process import wait_until
 from tests.style.blocks import Machine, Process, get_block
 from tests.style.files import ROOT
 
-PAGE = "docs/guides/curl.md"
+PAGE = "docs/guides/scripts.md"
+CURL_GUIDE = "docs/guides/curl.md"
+ELECTION_GUIDE = "docs/guides/election.md"
 FOLDER = ROOT / "examples/curl"
 SCRIPTS = sorted(path.name for path in FOLDER.glob("*.sh"))
 DEADLINE_S = 60
 URLS = "raw=http://127.0.0.1:2379/v2/raw keys=http://127.0.0.1:2379/v2/keys\n"
 CRON_ENVIRONMENT = {"PATH": "/usr/bin:/bin", "SHELL": "/bin/sh"}
+#: A value with characters that are special in the shell, a form, JSON or a listing.
+VALUE = '@{"msg":"say \\"hi\\""} it\'s C:\\new\n1+1 & 100% $HOME'
 #: A job that is a script. Its child does the work, and needs the file `done` even to stop.
 JOB = """echo $$ >> groups
 sh -c 'trap "echo stopping >> log" TERM; echo start >> log
@@ -100,7 +105,8 @@ class Reader(Machine):
 
     def put(self, key: str, value: str) -> int:
         write_out = "-w '%header{x-etcd-modified-index}'"
-        return int(self.curl(f"-f $raw{key} -XPUT --data-raw '{value}' {write_out}"))
+        body = f"--data-raw {shlex.quote(value)}"
+        return int(self.curl(f"-f $raw{key} -XPUT {body} {write_out}"))
 
     def read(self, name: str) -> str | None:
         path = self.directory / name
@@ -126,6 +132,12 @@ class Reader(Machine):
         super().close()
         # pytest deletes the directory next. A job that has not seen `done` by then would never end.
         wait_until(lambda: not self.has_processes(), DEADLINE_S, "the jobs to end")
+
+    def is_running(self, program: str) -> bool:
+        return any(
+            process.info["cwd"] == str(self.directory) and program in process.info["cmdline"]
+            for process in psutil.process_iter(["cwd", "cmdline"], ad_value=())
+        )
 
     def has_processes(self) -> bool:
         directories = (process.info["cwd"] for process in psutil.process_iter(["cwd"]))

@@ -1,7 +1,7 @@
-"""The script of the curl guide's "Elect a leader" runs its program on one candidate at a time.
+"""The script of "Elect a leader" runs its program on one candidate at a time.
 
 The TTL of the election's key and curl's time limits are raised, so that a busy machine causes no
-change of leader. `tests/style/test_examples.py` runs the section's single requests.
+change of leader. `tests/style/test_examples.py` runs the page's single requests.
 """
 
 import os
@@ -10,7 +10,7 @@ import signal
 
 import pytest
 
-from tests.examples.reader import MARKS, PAGE, Reader, machine, reader
+from tests.examples.reader import ELECTION_GUIDE, MARKS, Reader, machine, reader
 from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import wait_until
 from tests.style.blocks import get_block
@@ -40,7 +40,7 @@ class Election:
         reader.define('curl() { echo "$*" >> "$NAME.requests"; command curl "$@" -m 600; }')
         (reader.directory / "bin").symlink_to(reader.scripts)
         programs = {
-            "candidate": get_block(PAGE, KEY).text.replace("/opt/etcdpy-curl/", "bin/"),
+            "candidate": get_block(ELECTION_GUIDE, KEY).text.replace("/opt/etcdpy-curl/", "bin/"),
             "scheduler": SCHEDULER,
             "uname": "#!/bin/sh\necho $NAME\n",
         }

@@ -85,9 +85,9 @@ def test_the_script_does_not_take_its_own_key_for_that_of_another(reader: Reader
 
 
 def test_the_script_examples_of_the_guide_skip_the_job(reader: Reader) -> None:
-    assert reader.example("./lock.sh -n").finish() == "reporting\n"
+    assert reader.example("echo reporting ||").finish() == "reporting\n"
     reader.curl("-f $raw/locks/report?ttl=3600 -XPUT -d another")
-    assert reader.example("./lock.sh -n").finish() == ""
+    assert reader.example("echo reporting ||").finish() == ""
     reader.define("date() { echo 2030-01-01; }")
     assert [reader.example("/raw/once/").finish() for _ in range(2)] == ["reporting\n", ""]
     assert reader.get("/once/report/2030-01-01")["node"]["ttl"] > 86400

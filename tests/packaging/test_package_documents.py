@@ -67,4 +67,4 @@ def test_the_curl_scripts_are_complete_and_executable(top: Path) -> None:
         copy = top / "examples/curl" / script.name
         assert copy.read_bytes() == script.read_bytes()
         assert os.access(copy, os.X_OK) == os.access(script, os.X_OK)
-        assert f"../../examples/curl/{script.name}" in list_links(top / "docs/guides/curl.md")
+        assert f"../../examples/curl/{script.name}" in list_links(top / "docs/guides/scripts.md")

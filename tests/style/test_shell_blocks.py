@@ -6,6 +6,7 @@ the text promises. `blocks.py` describes how addresses and paths are replaced.
 
 import os
 import re
+import shlex
 import shutil
 import signal
 from collections import Counter
@@ -14,6 +15,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.examples.reader import VALUE
 from tests.harness.deadlines import DEADLINE_S, LONG_DEADLINE_S
 from tests.harness.process import wait_until
 from tests.style.blocks import READY, Block, Machine, Process, all_blocks, get_block
@@ -25,7 +27,6 @@ _REASONS = {
     "runs this suite": {"README.md": ("make test",), "CONTRIBUTING.md": ("make test",)},
     "is the first command of the production page": {"README.md": ("etcdpy init",)},
     "is the same as a step of the restore": {"docs/runbooks/replace-a-member.md": ("systemctl",)},
-    "is the same as on the install page": {"docs/start/tutorial.md": ("etcdpy\n",)},
     "installs system packages": {
         "docs/start/install.md": (*("micromamba create", "apt-get install gcc", "apt-get update"),),
     },
@@ -103,14 +104,18 @@ _REASONS = {
         ),
     },
     "tests/examples/test_lock_limits.py runs it": {
-        "docs/guides/curl.md": ("./lock.sh -n", "/raw/once/"),
+        "docs/guides/scripts.md": ("echo reporting ||", "/raw/once/"),
+    },
+    "tests/examples/test_recipes.py runs it": {
+        "docs/guides/scripts.md": ("site.pem", "--data-raw", "listing=", "mktemp"),
     },
     "tests/examples/test_leader_election.py runs it": {
-        "docs/guides/curl.md": ("/elections/scheduler",),
+        "docs/guides/election.md": ("/elections/scheduler",),
     },
     "tests/examples/test_curl_scripts.py runs it": {
-        "docs/guides/curl.md": (
-            *("CURL_CONFIG=", "./follow.sh", "./swap.sh", "./register.sh", "web.txt"),
+        "docs/guides/curl.md": ("CURL_CONFIG=",),
+        "docs/guides/scripts.md": (
+            *("./follow.sh", "./swap.sh", "./register.sh", "web.txt"),
             *("cat app.conf", "done < app.conf", "echo working"),
         ),
     },
@@ -216,7 +221,7 @@ def test_a_member_listens_on_its_own_address_too(machine: Machine, block: str) -
 
 
 @pytest.mark.soak
-@runs("docs/start/tutorial.md", block="etcdpy play")
+@runs("docs/guides/console.md", block="etcdpy play")
 def test_the_playground_prints_its_endpoints(machine: Machine, block: str) -> None:
     play = machine.start(f"export BROWSER=true TMPDIR=$PWD\n{block}")
     play.wait_for("Ctrl-C")
@@ -509,14 +514,14 @@ def test_an_old_guide_uses_port_4001(machine: Machine, start: str, switch: str) 
 def test_both_forms_of_exec_watch_see_the_key(machine: Machine, block: str) -> None:
     machine.serve("etcdpy")
     script = machine.directory / "on-change.sh"
-    script.write_text('#!/bin/sh\necho "$ETCD_WATCH_VALUE"\n')
+    script.write_text("#!/bin/sh\nprintenv ETCD_WATCH_VALUE\n")
     script.chmod(0o755)
     export, *forms = block.splitlines()
     watchers = [machine.start(f"{export}\n{form}") for form in forms]
 
     def is_seen() -> bool:
-        machine.run(f"{V2} set /key changed")
-        return all("changed\n" in watcher.output() for watcher in watchers)
+        machine.run(f"{V2} set /key {shlex.quote(VALUE)}")
+        return all(f"{VALUE}\n" in watcher.output() for watcher in watchers)
 
     wait_until(is_seen, LONG_DEADLINE_S, "the watchers' output")
 

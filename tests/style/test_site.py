@@ -104,6 +104,6 @@ def test_the_search_finds_a_recipe_first_and_no_specification(pages, site: str) 
     page = pages.open()
     page.goto(f"{site}/index.html?q=elect+a+leader")
     links = page.locator(".md-search-result__link")
-    assert "guides/curl.html" in links.first.get_attribute("href")
+    assert "guides/election.html" in links.first.get_attribute("href")
     index = page.request.get(f"{site}/search/search_index.json").json()
     assert [row for row in index["docs"] if row["location"].count("conformance/spec/")] == []

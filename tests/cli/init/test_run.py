@@ -81,20 +81,18 @@ def test_the_trial_of_the_manual():
 def test_the_user_of_the_manual_can_run_the_election_and_the_lock_of_the_curl_guide():
     page = "docs/start/production-cluster.md"
     add_user = get_block(page, "user add").text
-    guide = (ROOT / "docs/guides/curl.md").read_text()
-    Path("election.md").write_text(guide.partition("\n## Elect a leader")[2].partition("\n## ")[0])
-    election = list(examples(Path("election.md")))
+    election = list(examples(ROOT / "docs/guides/election.md"))
     assert election
+    requests = "".join(step.command for step in election).replace("http://", "https://")
     Path("app.curl").write_text('user = "app:secret"\ncacert = "trial/ca.pem"\n')
     shell(f"""
         {get_block(page, "init trial").text}
         (. trial/root.sh; voters)
         {add_user.replace("prod/", "trial/").replace("10.0.1.10", "127.0.0.1")}
         export MEMBERS=https://127.0.0.1:2379 CURL_CONFIG=app.curl
-        raw=$MEMBERS/v2/raw
         curl() {{ command curl -K app.curl "$@" -m 600; }}
         exec >printed
-        {"".join(step.command for step in election).replace("ttl=30", "ttl=3600")}
+        {requests.replace("ttl=30", "ttl=3600")}
         for key in /elections/scheduler /locks/report; do
             {ROOT}/examples/curl/lock.sh $key echo "holds $key"
         done
