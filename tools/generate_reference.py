@@ -22,7 +22,6 @@ INTRODUCTION = """\
 
 This page lists the public API of `etcdpy` and `etcdpy.testing`; all other modules are internal.
 The guides to [Python](../guides/python.md) and [pytest](../guides/pytest.md) explain how to use it.
-[Python clients in detail](python-clients.md) covers retries, threads, forks and web servers.
 Times are in seconds. A class that is shown without a constructor is only returned by other methods.
 The type `Access` is one of `"read"`, `"write"` and `"readwrite"`.
 An `Async` class has the constructor, methods and guarantees of the blocking one, with `async with`

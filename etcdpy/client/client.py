@@ -76,7 +76,8 @@ class Client(KvMethods):
         default limit for each call in seconds, including retries; None is no limit.
 
         `namespace` is a prefix that the client adds to every key that it sends, and removes from
-        every key that it receives. The keys of permissions in `auth` are not changed.
+        every key that it receives. The keys of permissions in `auth` are not changed. Revisions,
+        lease IDs and `compact` still apply to the whole cluster, and it is not access control.
 
         The certificate files are read again for new connections if they have changed. With
         `auto_sync_interval`, the client calls `sync_endpoints` in the background when it is first
@@ -112,6 +113,8 @@ class Client(KvMethods):
         """Replace the endpoints with the client URLs of the voting members, and return them.
 
         Calls and watches in progress continue. If no member has a usable URL, nothing changes.
+        A sync never switches between `https://` and `http://`, and accepts `localhost` URLs only
+        if the client was given a local endpoint.
         """
         return finish(self._sync.sync(timeout))
 

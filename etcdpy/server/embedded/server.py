@@ -32,6 +32,11 @@ class Server(LifeCycle):
         `settings` are the flags of the `etcdpy` command with underscores, such as
         `quota_backend_bytes=1 << 30`. By default the server listens on free loopback ports.
 
+        A setting is a string as on the command line, or a number, boolean, list, path or
+        `timedelta`. A number has the flag's own unit, so `election_timeout` is in milliseconds, a
+        periodic `auto_compaction_retention` is in hours, and durations are in seconds. The server
+        does not read `ETCD_*` variables, and rejects `config_file` and the logging and proxy flags.
+
         Raises: ConfigError.
         """
         super().__init__([Slot(parse_settings({"data_dir": data_dir, **settings}))])
