@@ -49,7 +49,7 @@ def _list_all(world: World) -> None:
 
 
 def _would_find_no_peer(world: World, node: Node) -> bool:
-    """Return whether the member would exit with an empty disk, as `membership.md` describes."""
+    """Return whether the member would exit with an empty disk, as `members.md` describes."""
     if node.flags.get("initial_cluster_state") != "existing":
         return False
     peer_urls = [other.peer_url for other in world.nodes if other is not node]
