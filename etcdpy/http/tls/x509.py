@@ -2,7 +2,7 @@
 
 `cryptography.x509` is not used here because it rejects encodings that real tools write, such as an
 explicit `CA:FALSE`, which Go and OpenSSL accept. This parser also accepts an underscore in a
-PrintableString, which Go does not. SECURITY.md lists the differences from Go.
+PrintableString, which Go does not. docs/guides/tls.md lists the differences from Go.
 Source: RFC 5280 section 4; Go's crypto/x509 decides which extensions count as understood.
 """
 
