@@ -12,6 +12,12 @@ mypyc generates one library with all the code, and for each module a loader that
 The list covers the modules on the path of a request or a batch. It omits code that plain Python
 subclasses or replaces (errors) and code that mypyc cannot compile (generic data classes). Only
 compiled classes can subclass a compiled class, so all v3 services are listed.
+
+A compiled module must not define a generic dataclass or an async generator, name an attribute after
+a C keyword, or annotate a named tuple as a plain tuple. Outside a condition, it must not mix
+integers and booleans in an `or` expression. Once a function has set or tested an optional
+attribute, it must not test it again after a call that may change it;
+`tests/style/test_compiled_narrowing.py` finds such tests.
 """
 
 import gc

@@ -24,4 +24,7 @@ Backpressure has asyncio's names at every layer. When a client stops reading, th
 `Call.waiting_bytes` after sending, and also gets `resume_writing`. `send_timeout` disconnects a
 client that reads nothing for too long. In the other direction, `pause_reading` and `resume_reading`
 slow down a client that sends faster than its requests are handled.
+
+A request should leave no reference cycle, because loaded data is frozen and a full collection
+pauses the server. `tests/integration/test_garbage.py` checks every kind of request.
 """

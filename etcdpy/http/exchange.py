@@ -8,6 +8,11 @@ processed. After the client has disconnected, these methods do nothing.
 An exchange sees its connection as a `Channel`, and its server as a `ServerState`. They are base
 classes rather than protocols, because compiled code accesses only a class's attributes directly.
 
+A client that disconnects retries at another member, so its abandoned write would later undo its
+newer ones. Every wait before a write is proposed must therefore end when the client has left. Two
+cases remain, as in etcd: a client whose machine vanishes closes nothing, and a process that was
+stopped reads the requests on its open HTTP/2 connections before their ends.
+
 Source: RFC 9112.
 """
 

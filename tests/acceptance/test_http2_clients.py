@@ -1,6 +1,10 @@
 """General HTTP/2 clients send overlapping PUTs to the v2 API, on one connection from 200 ms away.
 
 At that distance, requests begin while the server's flow control frames are under way.
+
+On a busy machine, a fault of httpx sometimes fails the case `httpx-burst` with
+`LocalProtocolError`. A request that waits for its window reads the socket again, even if another
+request has meanwhile read its WINDOW_UPDATE (https://github.com/pydantic/httpx2/issues/1133).
 """
 
 import os

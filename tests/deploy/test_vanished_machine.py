@@ -2,8 +2,6 @@
 
 One member plays all machines, each at its own loopback address in a private network. The kernel's
 timers take 45 real seconds, so all the waits run side by side.
-
-Source: docs/internals/clients.md.
 """
 
 import json

@@ -4,7 +4,7 @@ A leader retains a tail of log entries for lagging followers, and the last 1000 
 If most of the missed entries changed nothing, the snapshot's history has every missed event. With
 more changes, it does not.
 
-Source: spec/v2/watch.md sections 4 and 5; docs/internals/services.md.
+Source: spec/v2/watch.md sections 4 and 5.
 """
 
 import http.client

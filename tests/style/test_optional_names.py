@@ -1,5 +1,7 @@
 """A name that some builds of Python lack has a fallback wherever the source uses it.
 
+Python provides a name such as `os.RWF_NOWAIT` only if the C library that it was compiled against
+has it, and conda's builds lack that one.
 tests/integration/test_large_history.py runs a member without the optional ones.
 """
 

@@ -113,7 +113,7 @@ class _Caller:
 
 
 #: The context's last two callers: its thread and its task, since a task may use both kinds of
-#: client.
+#: client. A thread alone is no caller, because a web server's pool lends it to several requests.
 _callers: ContextVar[tuple[_Caller, ...]] = ContextVar("etcdpy callers", default=())
 
 

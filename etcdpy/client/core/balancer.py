@@ -3,6 +3,12 @@
 On a single endpoint, a serializable read never returns older data than the previous read. The
 kernel accepts connections even for a process that hangs, so an endpoint is chosen only after the
 server itself has responded.
+
+etcd's Go client uses all endpoints in turn. Ours has to avoid a bad endpoint before a write is
+sent, because afterwards the write cannot be retried. So an idle connection is checked before it is
+used, and the first attempt at each endpoint sets `hasleader`. In the Python clients, a repeatable
+call that gets no response runs the same check while it waits, because a fixed timeout for each
+attempt could not tell a slow read from a member that hangs.
 """
 
 from collections.abc import Sequence

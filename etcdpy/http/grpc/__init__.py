@@ -19,4 +19,6 @@ later. No task, future or timer is created per call. The other server modules ar
 
 The client side is `client_connection` and `client_call`, which do no I/O; `client` runs them on an
 event loop. A failed call returns a status and does not raise.
+
+HTTP/2 and gRPC are our own code, because the available libraries take far longer per call.
 """

@@ -3,6 +3,10 @@
 This is on the path of every request. The code for unary calls comes first, and the rarer frames
 follow.
 
+A malformed frame is rejected only on a port on which etcd rejects it, and by checks that need no
+memory of closed streams. So a well-formed frame on a closed stream is ignored, because it may have
+been in flight at a reset.
+
 Source: RFC 9113, spec/v3/rpc.md sections 1 to 4.
 """
 

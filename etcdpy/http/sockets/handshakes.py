@@ -2,6 +2,8 @@
 
 A handshake takes milliseconds of CPU time. Thousands of clients that reconnect at once would
 otherwise block the loop for seconds, and the followers would elect another leader.
+
+The queue is fair by address, because the certificate is not known yet.
 """
 
 import asyncio

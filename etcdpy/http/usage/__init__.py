@@ -7,4 +7,7 @@ whether a client may make a request. `past.Past` keeps a day of usage in coarser
 `deletions.DeletionLog` the large deletions.
 
 Nothing here is replicated, and no memory grows with the number of clients or keys.
+
+Accounting and rate limits together use at most 16 MiB. Delayed rejections take up to 10 MiB more,
+and the records of past periods 12 MB.
 """

@@ -1,4 +1,8 @@
-"""The route `/ui/api/logout`, which ends the caller's v3 token at every member."""
+"""The route `/ui/api/logout`, which ends the caller's v3 token at every member.
+
+Its log entry is a login that nobody can use and that names the token. The replicated state and the
+result are those of any login, so it needs no feature level.
+"""
 
 import asyncio
 import secrets

@@ -1,4 +1,8 @@
-"""Builds a member's `Access`, and has the open watches checked when users or roles change."""
+"""Builds a member's `Access`, and has the open watches checked when users or roles change.
+
+Both state machines report such a change before they apply the next entry, and a snapshot replaces
+both stores before any watcher gets its events. Events themselves are therefore never checked.
+"""
 
 from etcdpy.base.loops import running_loop
 from etcdpy.server.access.checks import Access

@@ -17,7 +17,7 @@ from tests.harness.process import Kind
 
 pytestmark = [pytest.mark.soak, pytest.mark.timeout(1200)]
 
-#: Stated in docs/internals/http.md.
+#: Stated in the docstring of `etcdpy.http.usage`.
 BOUND_BYTES = 16 << 20
 PREFIX_COUNT = 1_000_000
 CLIENT_COUNT = 200_000

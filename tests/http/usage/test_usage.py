@@ -13,7 +13,7 @@ from etcdpy.http.usage.prefixes import PREFIX_BYTES_MAX, Prefix, prefix_of
 from etcdpy.http.usage.table import ROWS_KEPT, ROWS_MAX, Table
 from etcdpy.http.usage.usage import HISTORY_MAX, LARGE_BYTES, WINDOW_TICKS, Usage
 
-#: The limit that docs/internals/http.md states.
+#: The limit that the docstring of `etcdpy.http.usage` states.
 MEMORY_BYTES_MAX = 16 * 1024 * 1024
 
 
