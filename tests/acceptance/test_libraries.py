@@ -3,6 +3,11 @@
 A scenario passes if it has no fault on etcdpy. A fault is accepted only if `LIMITS` lists it, and
 both the real etcd and the previous release show it too. To test an older etcdpy, from 0.4.0 on, set
 `ETCDPY_RELEASE` to its commit.
+
+The scenarios take ten client libraries through a burst, large values, a large deletion, a resumed
+watch, a long list, a graceful stop, a killed leader, an expired token and TLS. Those that take
+several endpoints also meet a member that is starting, joining or suspended. etcd has no joining or
+suspended members, so its member is stopped instead.
 """
 
 import os

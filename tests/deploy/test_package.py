@@ -1,4 +1,9 @@
-"""The tarball, the .deb and the .rpm of `make package` need nothing from the build machine."""
+"""The tarball, the .deb and the .rpm of `make package` need nothing from the build machine.
+
+The test runs the tarball from a read-only folder in a Debian that has little more than a shell, and
+installs and removes the .deb and the .rpm there. It also runs `package.sh`, and the quick tests and
+all of `tests/conformance` on the bundled Python and libraries. It needs root.
+"""
 
 import os
 import re

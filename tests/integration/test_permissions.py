@@ -2,6 +2,9 @@
 
 One member has only v2 authentication enabled, one only v3's, and one both. Each request is made in
 each form: without credentials, as a user without the permission, and as one with it.
+
+It is also made over gRPC, through the proxies, and in each form of `request_forms.py`. A denied
+request must change nothing and reveal no value.
 """
 
 from base64 import b64encode

@@ -3,6 +3,10 @@
 `InvariantChecker` and `Agreement` assume one history. Here every log is a path in a tree of
 entries. The path is computed from the entries' whole content, independently of the terms and values
 under test.
+
+A member acknowledges only entries that it has, and never replaces committed ones. A quarantined
+member stays silent, a rollback that a leader observed is detected, and only the vote of a
+rolled-back member causes a fork.
 """
 
 from collections.abc import Sequence

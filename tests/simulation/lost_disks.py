@@ -2,6 +2,8 @@
 
 A member that cannot start afterwards is lost. All invariants hold in these runs, but a cluster that
 has lost its quorum need not make progress.
+
+A member that refuses to start must change no file.
 """
 
 from dataclasses import replace

@@ -3,6 +3,15 @@
 The checker never looks at the product's table of unsettled proposals. It sees a write when its
 member *gives* it to a leader, by forwarding or appending it, and when a member applies it. All
 clients of one boot count as one connection. `agreement` checks that nothing is applied twice.
+
+The rules are:
+
+1. The writes at one member are applied in order, unless the simulated network swapped two forwards
+   to one leader, which TCP does not.
+2. A write is resent only while its client waits.
+3. A write is resent once its member has applied a later term's entry without it, and knows a
+   leader. The exceptions are a snapshot, a later write that overtook it, and the last eighth of the
+   timeout.
 """
 
 from collections.abc import Iterator, Sequence

@@ -1,4 +1,10 @@
-"""Fuzzers of the certificate verifier. ETCDPY_SEED and ETCDPY_SOAK_S apply to the one with Go."""
+"""Fuzzers of the certificate verifier. ETCDPY_SEED and ETCDPY_SOAK_S apply to the one with Go.
+
+`ETCDPY_SOAK_S=180 pytest -m soak -s tests/http/tls/test_fuzz.py` compares our certificate verifier
+with Go's `crypto/x509` on generated chains. It needs Go 1.26 or newer on the PATH, such as
+conda-forge's `go-nocgo`; Debian 12's is too old. The chains have only Ed25519 keys and no key
+identifiers, which `tests/http/tls/kinds.py` covers.
+"""
 
 import base64
 import json

@@ -2,6 +2,14 @@
 
 A member is in doubt from its start, a jump of its clock or a freeze, until it has been connected to
 all others for `CONTACT_S`. With two voters, it always is. `v2_record` lets its keys end late then.
+
+The exceptions for a member in doubt have these reasons:
+
+- A TTL starts late: a jump ahead looks like the end of a freeze, and in a tie the later clock may
+  be right.
+- A SYNC leaves overdue keys: the leader uses the earliest time that may be right.
+- A TTL starts early: the clock was also set, or was behind by just the length of a freeze, so the
+  member cannot measure that freeze.
 """
 
 import asyncio

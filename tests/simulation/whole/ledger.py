@@ -7,6 +7,10 @@ transaction. The markers show which disks have a write, and the keys show its hi
 2. A member never serves a write without those that came before it, except after a salvage.
 3. A history loses acknowledged writes only after an act that begins another one.
 4. An empty history begins only if its members have met no member with data.
+
+After a rollback has left no majority with a write, Raft may replace it unless a later write shows
+that it was committed. Files that were set aside are never deleted with the last copy, even after a
+person's mistake.
 """
 
 import re

@@ -1,4 +1,17 @@
-"""Seeds in which a cluster has a past: an operator's procedures come first, and then the faults."""
+"""Seeds in which a cluster has a past: an operator's procedures come first, and then the faults.
+
+The cluster begins with one member or three, sometimes with a join token, a continuous backup and
+`--if-empty`. An operator then performs two to five procedures (`procedures.py`): a resize, `member
+add`, the replacement of a machine, a repair, a restore, a recovery or a change of the token. Then
+everything reboots in a drawn order, including the retired machines. Each disk is intact, empty, an
+older copy, or damaged in its log, its snapshots or its identity files.
+
+The rules are:
+
+1. Each procedure ends with all voters, sooner than an eviction would.
+2. After a reboot, only one of the clusters that reach each other accepts writes. The exception is a
+   restored cluster with neither `--join` nor `--auto-repair`.
+"""
 
 import asyncio
 import random

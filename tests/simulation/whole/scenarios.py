@@ -1,4 +1,25 @@
-"""What happens in a run: random faults from a seed, or one case of the enumeration."""
+"""What happens in a run: random faults from a seed, or one case of the enumeration.
+
+A seed creates three or five voters with `--join`, `--auto-repair` or neither, sometimes with a
+standby. First a minority suffers kills, power cuts, pauses, wipes, damage, old copies, clones, new
+addresses, full, slow and stalled disks, partitions, delay and narrow links, often under the
+robustness workload. Then any number of members may, and people restore, recover and force clusters.
+In a quarter of these seeds, an old copy first starts beside members that were down, and the members
+with all writes follow within 1.5 s. No write may be lost (`old_copies.py`).
+
+`--enumerate` instead makes each of three members intact, empty, damaged, fetching, restored or
+down, in every start order and each mode.
+
+The rules are:
+
+1. Faults on a minority need no person, stop no other member, raise no alarm and change no role. The
+   exceptions are lost disks without `--auto-repair`, and a member that stays away. If clients fill
+   the leader's links of 2 kB/s, the others must serve once these carry 20 kB/s.
+2. After the faults, each member serves or names a remedy, and that remedy works.
+3. In the end, `cluster status --check` is OK. It must instead report a split if two members were
+   forced or recovered and both serve, or if empty members have founded a cluster beside a forced
+   member that `--join` omits.
+"""
 
 import asyncio
 import random
