@@ -44,7 +44,7 @@ OTHER_FLAGS = {
     "spider",  # of wget
     *("no-block", "now"),  # of systemctl
     "slurpfile",  # of jq
-    *("enumerate", "failovers", "lasting", "seeds"),  # of the simulators
+    *("enumerate", "failovers", "lasting", "seeds", "trace"),  # of the simulators
     "inodes",  # of du
     *("seed", "quick", "tests", "tier"),  # of `make mutants`
     "stall-members",  # of `make test`
