@@ -331,14 +331,6 @@ def test_a_new_name_points_to_the_old_data(tmp_path: Path) -> None:
     assert "empty store" not in log
 
 
-def test_more_initial_members_beside_old_data_are_explained(tmp_path: Path) -> None:
-    text = with_free_ports(EXAMPLE)
-    log_of_file(tmp_path, text)
-    own = re.search("# initial-cluster: '(.*)'", text)[1]
-    text += f"initial-cluster: {own},b=http://127.0.0.1:{free_port()}\n"
-    assert "--initial-cluster has no effect" in log_of_file(tmp_path, text)
-
-
 def test_what_a_file_overrides_is_named(tmp_path: Path) -> None:
     text = with_free_ports(EXAMPLE) + "port: 1\n"
     log = log_of_file(tmp_path, text, "--enable-console", ETCD_NAME="a")

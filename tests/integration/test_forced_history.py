@@ -1,5 +1,6 @@
-"""`--force-new-cluster` bumps the v2 index and the v3 revision if writes may have been lost."""
+"""`--force-new-cluster` bumps the v2 index and the v3 revision, because writes may be lost."""
 
+import shutil
 from pathlib import Path
 
 import pytest
@@ -63,17 +64,23 @@ def test_a_backup_copy_reuses_no_index_or_revision(tmp_path: Path, flags: tuple[
 
 
 @pytest.mark.parametrize("is_from_previous", [False, True])
-def test_a_single_members_own_directory_keeps_its_history(
+def test_a_plain_copy_of_a_single_member_reuses_no_index_or_revision(
     tmp_path: Path, *, is_from_previous: bool
 ) -> None:
-    with Member(Kind.ETCDPY, tmp_path) as member:
+    with Member(Kind.ETCDPY, tmp_path / "member") as member:
         member.sources = unpack_release(PREVIOUS) if is_from_previous else ROOT
-        index, revision = write(member.start(), KEPT)
-        member.kill()
+        write(member.start(), KEPT)
+        member.stop()
+        shutil.copytree(member.data_dir, tmp_path / "copy")
+        lost_index, lost_revision = write(member.start(), LOST)
+        wipe(member)
+        shutil.copytree(tmp_path / "copy", member.data_dir)
         member.sources = ROOT
         member.options = (FORCE,)
-        assert write(member.start(), KEPT)[1] == revision + 1
-        assert member.request("GET", f"/v2/keys/a?wait=true&waitIndex={index}").status == 200
+        assert read(member.start()) == {KEPT}
+        index, revision = write(member, KEPT)
+        assert min(index, revision) > BUMP_STEP
+        assert_history_is_gone(member, lost_index, lost_revision)
 
 
 def test_a_survivor_is_bumped_and_the_previous_release_joins_and_opens_it(tmp_path: Path) -> None:

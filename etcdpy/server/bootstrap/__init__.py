@@ -7,5 +7,5 @@
 finds the initial members, in the settings or through `server.discovery`. `joining` queries
 running members, and `url_comparison` compares peer URLs. On a restart, `loading` reads the data,
 `admission_state` finds out whether the store has been admitted, and `force_new_cluster` implements
-the flag of that name. `new_history` bumps a forced store that may lack writes.
+the flag of that name. `new_history` bumps a forced store.
 """

@@ -27,6 +27,7 @@ from etcdpy.server.start.evidence import (
     Resume,
     Settings,
     Step,
+    Store,
     Wait,
 )
 from etcdpy.server.start.responses import (
@@ -43,11 +44,18 @@ from etcdpy.tree.stored_membership import Member
 
 def decide(settings: Settings, evidence: Evidence) -> Decision:
     """Return what the member does next."""
-    if evidence.has_store:
-        return Resume()
+    if evidence.store is not None:
+        return _decide_with_store(settings, evidence.store)
     if settings.repairs_itself:
         return _decide_with_repair(settings, evidence)
     return _decide_without_repair(settings, evidence)
+
+
+def _decide_with_store(settings: Settings, store: Store) -> Resume | Exit:
+    # As after a first try, each listed member may have such a store, and serve its own cluster.
+    if settings.lists_others and store.has_always_been_alone:
+        return Exit(ConfigError(reasons.explain_lone_store(store.path)))
+    return Resume()
 
 
 # A member without --auto-repair and --join. It sends no join requests.

@@ -17,7 +17,10 @@ from etcdpy.base.errors import (
     RolledBackError,
 )
 from etcdpy.base.levels import LATEST
+from etcdpy.consensus.codec import decode_conf_change
+from etcdpy.consensus.messages import EntryKind
 from etcdpy.server.bootstrap.bootstrap import InitialState
+from etcdpy.server.bootstrap.optional import force_new_cluster
 from etcdpy.server.healing.join_protocol import JoinRequest, JoinResponse, Loss
 from etcdpy.server.settings.config import Config
 from etcdpy.server.start import flags, reasons
@@ -29,7 +32,7 @@ from etcdpy.store.markers.peer_records import AdmissionState, read_records
 from etcdpy.store.markers.quarantine_marker import has_conflict
 from etcdpy.store.repair import set_aside
 from etcdpy.tree.lost_stores import label_of
-from etcdpy.tree.stored_membership import list_members, removals
+from etcdpy.tree.stored_membership import bumped_revision, list_members, removals, removed_ids
 
 log = logging.getLogger("etcdpy.etcdserver")
 
@@ -121,6 +124,25 @@ def _cause(config: Config, error: Exception) -> str:
 def layout_of(config: Config) -> Layout:
     """Return the configured directories."""
     return Layout(normpath(config.data_dir), config.wal_dir and normpath(config.wal_dir))
+
+
+def has_always_been_alone(start: InitialState) -> bool:
+    """Return `Store.has_always_been_alone`. Raises: FatalError on a disk error."""
+    tree = start.tree
+    admission = start.bindings.records.admission
+    if admission not in (AdmissionState.SOLE_FOUNDER, AdmissionState.WAITING):
+        return False
+    if bumped_revision(tree):  # it has restored a backup by itself
+        return False
+    member_ids = removed_ids(tree) | {member.id for member in list_members(tree)}
+    storage = start.storage
+    low = storage.snapshot_meta().index + 1
+    for entry in force_new_cluster.read_log(storage, low, storage.last_index() + 1):
+        if entry.kind == EntryKind.CONF_CHANGE:
+            member_ids.add(decode_conf_change(entry.data).member_id)
+            if len(member_ids) > 1:
+                break
+    return member_ids == {start.member_id}
 
 
 def shows_cluster(files: Files, layout: Layout) -> bool:

@@ -28,6 +28,7 @@ class Settings(NamedTuple):
     has_join: bool = False
     is_added: bool = False  # --initial-cluster-state=existing, without --join
     is_sole: bool = False  # without --join and discovery, --initial-cluster lists only this member
+    lists_others: bool = False  # without --join, --initial-cluster lists several members
     has_backup_url: bool = False
     if_empty: IfEmpty = IfEmpty.WAIT  # RESTORE is valid only with `has_join` or `is_sole`
     cluster_token: str = ""  # from which founders derive their IDs
@@ -36,6 +37,15 @@ class Settings(NamedTuple):
     def heeds_backup(self) -> bool:
         """Whether the member must check its backup before it creates a cluster."""
         return self.has_backup_url and not self.is_added and self.if_empty is not IfEmpty.NEW
+
+
+class Store(NamedTuple):
+    """A usable store, after any --force-new-cluster."""
+
+    path: str
+    # This member has founded it alone and empty. It has never had another member, and has not been
+    # forced or recovered. Finding that out reads the log, so it is checked only if `lists_others`.
+    has_always_been_alone: bool = False
 
 
 class Backup(NamedTuple):
@@ -62,7 +72,7 @@ class Evidence(NamedTuple):
 
     # The data directory
 
-    has_store: bool = False  # a usable store is loaded, and nothing below matters
+    store: Store | None = None  # if a usable one is loaded, nothing below matters
     # Otherwise this describes the member, as its peers see it. Its `loss` is one of:
     #
     #     NEW       the directory is empty, and nothing suggests that a cluster exists

@@ -19,11 +19,13 @@ from etcdpy.tree.stored_membership import Member
 
 def read_settings(config: Config) -> Settings:
     """Return the settings that decide a start."""
+    listed = read_initial_cluster(config)
     return Settings(
         repairs_itself=config.repairs_itself,
         has_join=bool(config.join),
         is_added=config.initial_cluster_state == "existing" and not config.join,
-        is_sole=list(read_initial_cluster(config)) == [config.name] and not config.join,
+        is_sole=list(listed) == [config.name] and not config.join,
+        lists_others=len(listed) > 1 and not config.join,
         has_backup_url=bool(config.backup_url),
         if_empty=config.when_empty,
         cluster_token=config.initial_cluster_token,

@@ -27,6 +27,7 @@ from etcdpy.server.start.evidence import (
     Join,
     Restore,
     Step,
+    Store,
     Wait,
 )
 from etcdpy.server.start.site import Site
@@ -153,7 +154,8 @@ class Starter:
         quarantine = find_quarantine(start.data_dir) if self._settings.repairs_itself else None
         if quarantine is not None and quarantine.is_rolled_back:
             raise RolledBackError(quarantine.evidence)
-        decision = decide(self._settings, Evidence(has_store=True))
+        is_alone = self._settings.lists_others and directory.has_always_been_alone(start)
+        decision = decide(self._settings, Evidence(Store(start.data_dir.path, is_alone)))
         if isinstance(decision, Exit):
             raise decision.error
         return start

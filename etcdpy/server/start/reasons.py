@@ -35,6 +35,16 @@ _REPLACE_REMEDY: Final = (
 )
 
 
+def explain_lone_store(path: str) -> str:
+    """The flags describe a cluster of several, and the store one that has always been alone."""
+    return (
+        f"--initial-cluster lists several members, but {path} holds a cluster that has only ever"
+        " had this member, so it would serve other data than they do; to keep that data, list only"
+        " this member, and add the others with 'etcdctl member add'; to found the listed cluster"
+        f" without it, move {path} aside; see {MANUAL}/guides/members.md"
+    )
+
+
 def explain_used_id(member_id: int) -> str:
     """The message begins like etcd's, for which scripts look."""
     return f"member {member_id:x} has already been bootstrapped; {_REPLACE_REMEDY}"

@@ -124,7 +124,7 @@ def test_an_initial_member_that_peers_have_not_seen_yet_bootstraps(tmp_path: Pat
 
 
 def test_a_restart_queries_no_peer(tmp_path: Path) -> None:
-    with Start(tmp_path):
+    with Start(tmp_path, FakePeer(), initial_cluster=TWO):
         pass
     peer = FakePeer([row(SELF_ID, SELF_URL, name="default", client_url="http://localhost:2379")])
     with Start(tmp_path, peer, initial_cluster=TWO) as start:

@@ -19,6 +19,7 @@ from etcdpy.server.start.evidence import (
     Resume,
     Settings,
     Step,
+    Store,
     Wait,
 )
 from tests.harness.process import ROOT
@@ -36,6 +37,7 @@ ADDED = Settings(is_added=True)
 REPAIR = Settings(repairs_itself=True)
 JOIN = Settings(repairs_itself=True, has_join=True)
 
+LONE_STORE = Store("/d", has_always_been_alone=True)
 NO_BACKUP = Backup("/b", is_checked=True, is_current=True)
 BACKUP = NO_BACKUP._replace(exists=True)
 UNREADABLE = NO_BACKUP._replace(problem="cannot check")
@@ -97,8 +99,14 @@ READ_FLAGS = Wait(step=Step.READ_FLAGS)
 #: By row: its cases. Each has the settings, the evidence, and either the exact decision or a
 #: pattern for its representation.
 ROWS = {
+    "Always alone": [
+        (settings._replace(lists_others=True), Evidence(LONE_STORE), "move /d aside")
+        for settings in (PLAIN, ADDED, REPAIR)
+    ],
     "Usable store": [
-        (settings, Evidence(has_store=True), "Resume") for settings in (PLAIN, ADDED, RESTORING)
+        (SOLE, Evidence(LONE_STORE), "Resume"),
+        (RESTORING, Evidence(LONE_STORE), "Resume"),
+        (PLAIN._replace(lists_others=True), Evidence(Store("/d")), "Resume"),
     ],
     "Unfinished repair": [(ADDED, seen(request=lost(Loss.DAMAGED)), "start .* --auto-repair")],
     "Conflicting log": [
