@@ -1,4 +1,4 @@
-"""The procedure in docs/reference/backups.md: copying a directory."""
+"""The procedure in docs/guides/back-up.md: copying a directory."""
 
 import os
 import shutil
@@ -16,7 +16,7 @@ from tests.harness.process import ROOT, Launcher, Member
 pytest_plugins = ("tests.harness.plugin",)
 pytestmark = pytest.mark.etcd_3_4
 
-BACKUP = ROOT / "docs/guides/back-up.md"
+RESTORE = ROOT / "docs/runbooks/restore-from-backup.md"
 
 
 def put(member: Member, key: str, **form: str) -> None:
@@ -66,4 +66,4 @@ def test_etcdctl_backup_fails_as_documented(launch_etcdpy: Launcher, tmp_path: P
     assert result.returncode != 0
     text = "member/snap: no such file or directory"
     assert text in result.stderr
-    assert text in BACKUP.read_text()
+    assert text in RESTORE.read_text()

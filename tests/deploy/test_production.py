@@ -179,7 +179,7 @@ def test_a_secure_cluster_runs_and_is_restored(network_with_users: Network, user
     runbook = "docs/runbooks/restore-from-backup.md"
     for service, own in zip(services, settings, strict=True):
         service.as_root(get_block(runbook, "systemctl stop").text, own)
-    for fragment in ("snapshot restore", "chown -R"):
+    for fragment in ("etcdpy snapshot restore", "chown -R"):
         first.as_root(get_block(runbook, fragment).text, settings[0])
     start_all()
     first.wait_until(lambda: "to a voter" in first.log, "the other member is promoted")

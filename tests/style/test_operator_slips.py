@@ -108,7 +108,7 @@ def test_a_loop_stops_at_a_failure_and_keeps_the_shell(paste, block):
 
 def test_a_second_copy_is_not_nested_in_the_first(paste, state, tmp_path):
     (tmp_path / "var/backups").mkdir()
-    block = get_block("docs/reference/backups.md", "cp -a").text
+    block = get_block("docs/guides/back-up.md", "cp -a").text
     paste(f"date() {{ echo 1; }}\n{block}date() {{ echo 2; }}\n{block}")
     assert [*map(os.listdir, tmp_path.glob("var/backups/*"))] == [os.listdir(state / "data")] * 2
 

@@ -34,7 +34,7 @@ _REASONS = {
         "docs/internals/testing.md": ("restart.sh",),
         "docs/guides/settings.md": ("sudo",),
         "docs/runbooks/index.md": ("journalctl",),
-        "docs/reference/backups.md": ("systemctl stop",),
+        "docs/guides/back-up.md": ("systemctl stop",),
         "docs/reference/import.md": ("/var/lib/etcdpy &&\nsystemctl start",),
     },
     "needs Docker or Kubernetes": {
@@ -120,9 +120,8 @@ _REASONS = {
         ),
     },
     "tests/deploy/test_guides.py runs it": {
-        "docs/guides/back-up.md": (
-            *("systemctl restart", 'backup list "', "snapshot save", "yesterday 14:00"),
-        ),
+        "docs/guides/back-up.md": ("systemctl restart", 'backup list "', "snapshot save"),
+        "docs/runbooks/restore-from-backup.md": ("yesterday 14:00",),
         "docs/guides/undo.md": ("set -a",),
         "docs/guides/upgrade.md": ("ln -s",),
         "docs/guides/members.md": ("resize 5", "cluster status", "resize 3"),
@@ -292,7 +291,7 @@ def test_v3_authentication_is_enabled_after_v2(machine: Machine, block: str) -> 
 
 
 @pytest.mark.soak
-@runs("docs/reference/backups.md", block="snapshot restore")
+@runs("docs/runbooks/restore-from-backup.md", block="backup.db --name infra0")
 def test_a_cluster_is_restored_from_a_snapshot(machine: Machine, block: str) -> None:
     old = machine.serve("etcdpy")
     machine.run("etcdctl put greeting hello; etcdctl snapshot save backup.db")
@@ -304,7 +303,7 @@ def test_a_cluster_is_restored_from_a_snapshot(machine: Machine, block: str) -> 
 
 
 @pytest.mark.soak
-@runs("docs/reference/backups.md", with_etcdutl="etcdutl backup", with_etcdctl="etcdctl backup")
+@runs("docs/guides/back-up.md", with_etcdutl="etcdutl backup", with_etcdctl="etcdctl backup")
 def test_a_stopped_member_is_copied(machine: Machine, with_etcdutl: str, with_etcdctl: str) -> None:
     machine.run("mkdir -p /var/lib/etcdpy /var/backups")
     member = machine.serve("etcdpy --data-dir /var/lib/etcdpy/data")
@@ -336,8 +335,12 @@ def test_a_deletion_is_undone_on_a_member_from_a_checkout(
 
 
 @pytest.mark.soak
-@runs("docs/guides/back-up.md", listing="backup list backups", alone="--data-dir restored.etcd")
-@runs("docs/reference/backups.md", together="backup.key --name infra0")
+@runs(
+    "docs/runbooks/restore-from-backup.md",
+    listing="backup list backups",
+    alone="--data-dir restored.etcd",
+    together="backup.key --name infra0",
+)
 def test_a_continuous_backup_is_restored(
     machine: Machine, *, listing: str, alone: str, together: str
 ) -> None:
@@ -411,11 +414,11 @@ def test_a_proxy_registers_itself(machine: Machine, block: str) -> None:
 @pytest.mark.soak
 @runs(
     "docs/runbooks/restore-from-backup.md",
-    listing="backup list",
+    listing='backup list "',
     clear="systemctl stop",
-    restore="etcdpy restore",
+    restore='"$ETCD_BACKUP_URL" --data-dir',
     own="chown",
-    from_file="snapshot restore",
+    from_file="etcdpy snapshot restore",
 )
 @runs("docs/runbooks/backup-target.md", check="etcdpy verify")
 @runs("docs/runbooks/salvage.md", salvage="etcdpy salvage")
