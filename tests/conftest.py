@@ -56,8 +56,8 @@ END_DEADLINE_S = scaled(5)
 #: the expectations are right, or repeats the `etcdpy` case, so it runs in `make soak`.
 REFERENCE_IN_SOAK = {
     "client/test_views.py",
-    "integration/test_graceful_stop.py",
-    "integration/test_lifecycle.py",
+    "integration/start/test_graceful_stop.py",
+    "integration/start/test_lifecycle.py",
     "conformance/test_etcdctl.py",
     "conformance/test_golden.py",
     "conformance/test_python_etcd.py",

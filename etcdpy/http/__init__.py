@@ -26,5 +26,5 @@ client that reads nothing for too long. In the other direction, `pause_reading` 
 slow down a client that sends faster than its requests are handled.
 
 A request should leave no reference cycle, because loaded data is frozen and a full collection
-pauses the server. `tests/integration/test_garbage.py` checks every kind of request.
+pauses the server. `tests/integration/limits/test_garbage.py` checks every kind of request.
 """

@@ -294,7 +294,7 @@ def test_a_follower_responds_only_to_a_possible_leader_and_remembers_it_for_one_
             assert prober.intercept(message) == is_probe
             known = state.leader_id if term == state.term else 0
             if is_probe and (sender == known if known else state.is_member(sender)):
-                own = {"is_rejected": keepalive.is_stalled, "hint": 1, "context": message.context}
+                own = {"is_rejected": keepalive.is_stalled, "context": message.context}
                 expected = [Message(RESPONSE, sender, ME, term, **own)]
                 if message.hint:
                     confirmed = (term, sender)

@@ -1,6 +1,7 @@
 """The systemd unit is valid, and its command works with each part of the environment file.
 
-`tests/integration/test_hardened.py` checks that the system call filter used here is the unit's.
+`tests/integration/start/test_hardened.py` checks that the system call filter used here is the
+unit's.
 """
 
 import re

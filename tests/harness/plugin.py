@@ -18,7 +18,7 @@ KINDS = [
 ]
 
 
-#: For tests of cluster faults, which `tests/integration/test_faults.py` also covers for etcdpy.
+#: For tests of cluster faults, which `tests/integration/faults` also covers for etcdpy.
 ORIGINAL_FIRST = [
     pytest.param(Kind.ETCDPY, id="etcdpy", marks=pytest.mark.soak),
     pytest.param(Kind.ETCD, id="etcd", marks=pytest.mark.live),

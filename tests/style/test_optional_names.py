@@ -2,7 +2,7 @@
 
 Python provides a name such as `os.RWF_NOWAIT` only if the C library that it was compiled against
 has it, and conda's builds lack that one.
-tests/integration/test_large_history.py runs a member without the optional ones.
+tests/integration/limits/test_large_history.py runs a member without the optional ones.
 """
 
 import ast

@@ -19,9 +19,9 @@ ALWAYS = tuple(
     f"tests/{test}"
     for test in (
         "cluster/apply/test_write_queue.py::test_overload_neither_delays_a_bystander",
-        "integration/test_failover.py::test_a_leader_that_is_killed_is_replaced_at_once",
-        "integration/test_guarantees.py::",
-        "integration/test_upgrade_with_join.py::test_both_releases_repair_each_other",
+        "integration/failover/test_failover.py::test_a_leader_that_is_killed_is_replaced_at_once",
+        "integration/faults/test_guarantees.py::",
+        "integration/upgrade/test_upgrade_with_join.py::test_both_releases_repair_each_other",
         "server/backup/shipping/test_faults.py::test_a_hung_target_blocks_neither_clients",
         "server/healing/test_roles.py::test_a_wiped_voter_gets_its_seat_back_beside_a_standby",
         "server/healing/test_two_histories.py::test_a_damaged_member_does_not_join_a_cluster",

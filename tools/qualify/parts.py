@@ -117,7 +117,7 @@ _NAMED_STAGES = (
         _simulate("mutants", "tests.simulation.mutants", "mutants"),
     ),
     (
-        _soak("archives", "tests/integration/test_archives.py"),
+        _soak("archives", "tests/integration/upgrade/test_archives.py"),
         _soak(
             "installation",
             "tests/packaging/test_wheel.py",
@@ -135,7 +135,7 @@ _NAMED_STAGES = (
     (_suite("compiled-newest", NEWEST, "COMPILED=1 TIER=all"),),
     (_WITH_ETCD_3_4,),
     (
-        _soak("cluster-faults", "tests/integration/test_faults.py", jobs=2),
+        _soak("cluster-faults", "tests/integration/faults/test_faults.py", jobs=2),
         _soak("storage-faults", "tests/integration/storage/test_faults.py"),
         _soak(
             "certificates",
@@ -151,8 +151,12 @@ _NAMED_STAGES = (
             variables="ETCDPY_SOAK_S=120",  # one round, because S3 outages add minutes to each
         ),
         _soak("backup-faults", "tests/integration/disaster/test_target_faults.py"),
-        _soak("client-faults", "tests/integration/test_python_clients.py"),
-        _soak("kill-9", "tests/integration/test_durability.py", variables="ETCDPY_SOAK_ROUNDS=60"),
+        _soak("client-faults", "tests/integration/faults/test_python_clients.py"),
+        _soak(
+            "kill-9",
+            "tests/integration/faults/test_durability.py",
+            variables="ETCDPY_SOAK_ROUNDS=60",
+        ),
     ),
     # In one stage, these starve each other until handshakes and installations time out.
     (

@@ -1,4 +1,7 @@
-"""The voters outvote a wrong clock. `tests/integration/test_wrong_clocks.py` has real members."""
+"""The voters outvote a wrong clock.
+
+`tests/integration/faults/test_wrong_clocks.py` has real members.
+"""
 
 import random
 from datetime import UTC, datetime, timedelta

@@ -1,6 +1,6 @@
 """Bursts from a well-behaved client are delayed by flow control and queuing, never rejected.
 
-`tests/integration/test_bursts.py` has the same cases at full size, with real clients.
+`tests/integration/limits/test_bursts.py` has the same cases at full size, with real clients.
 """
 
 import h2.events

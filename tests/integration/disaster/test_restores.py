@@ -1,6 +1,6 @@
 """After faults and the loss of all disks, restores from S3 equal what the clients recorded.
 
-ETCDPY_SEED and ETCDPY_SOAK_S work as in `tests/integration/test_faults.py`.
+ETCDPY_SEED and ETCDPY_SOAK_S work as in `tests/integration/faults/test_faults.py`.
 """
 
 import itertools

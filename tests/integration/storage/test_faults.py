@@ -1,6 +1,6 @@
 """Power cuts, full and stalled disks and snapshot transfers lose nothing and change nothing.
 
-ETCDPY_SEED and ETCDPY_SOAK_S work as in `tests/integration/test_faults.py`.
+ETCDPY_SEED and ETCDPY_SOAK_S work as in `tests/integration/faults/test_faults.py`.
 """
 
 import itertools

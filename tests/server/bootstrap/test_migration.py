@@ -101,7 +101,7 @@ def check_each_interruption(old: SimulatedFiles) -> None:
     "version", [4, *(pytest.param(version, marks=pytest.mark.soak) for version in (1, 2, 3, 5))]
 )
 def test_a_crash_or_a_full_disk_at_each_step_loses_nothing(tmp_path: Path, version: int) -> None:
-    """`tests/integration/test_archives.py` compares the result with the recorded responses."""
+    """`tests/integration/upgrade/test_archives.py` compares the result with the recordings."""
     check_each_interruption(unpack_to_simulated_disk(version, tmp_path))
 
 

@@ -76,7 +76,7 @@ def test_a_full_disk_is_reported_until_it_has_room(tmp_path: Path) -> None:
 def test_a_diverged_member_still_accepts_clients(tmp_path: Path) -> None:
     async def test() -> None:
         async with running(tmp_path / "d") as member:
-            member._checker._accept_notice()
+            member._checker._own_state.accept_notice()
             assert member.condition.accepts_clients
             assert member.condition.current.text.startswith(f"{DIVERGED.reason}; see {MANUAL}/")
             assert readiness_of(member) == DIVERGED

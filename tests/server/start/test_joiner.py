@@ -8,7 +8,7 @@ from etcdpy.server.start.joiner import REMEMBER_S, Joiner
 from etcdpy.server.start.site import Site
 from etcdpy.store.disk.files import OsFiles
 from tests.server.healing.views import CLUSTER_ID, VOTERS, request_of, url_of
-from tests.server.start.test_decision import (
+from tests.server.start.situations import (
     ALL_NEW,
     DNS_NAME,
     DOWN,

@@ -87,7 +87,10 @@ def test_a_read_is_authorized_after_its_wait(server, held):
     assert ask(server.port, "PUT", "/v2/auth/users/root", root, JSON).status == 201
     assert ask(server.port, "PUT", "/v2/auth/enable").status == 200
     login = {"Authorization": basic("root:pw")}
-    assert ask(server.port, "PUT", "/v2/keys/secret?value=1", headers=login).status == 201
+    write = begin(server.port, "PUT", "/v2/keys/secret?value=1", headers=login)
+    wait_until(lambda: len(held) == 2, DEADLINE_S, "the write waits, as it has a password")
+    server.call(lambda: held.pop().set_result(0))
+    assert finish(write).status == 201
     server.call(lambda: held.pop().set_result(0))
     assert error_of(finish(connection)) == (401, UNAUTHORIZED)
 

@@ -18,10 +18,9 @@ from etcdpy.server.v3.watch import memory as watch_memory
 from etcdpy.server.v3.watch.blocked import FAR_REVISIONS
 from etcdpy.server.v3.watch.dispatcher import GATHER_S
 from etcdpy.server.v3.watch.memory import WatchMemory
-from etcdpy.server.v3.watch.service import WatchMethod
 from tests.server.v3.backend import SmallBackend
 from tests.server.v3.caller import Caller
-from tests.server.v3.watch.streams import WATCH, Watching, check_split, compact, put
+from tests.server.v3.watch.streams import Watching, check_split, compact, put
 
 pytestmark = pytest.mark.interpreted  # the limits are replaced
 
@@ -37,9 +36,7 @@ def stalled_caller() -> tuple[SmallBackend, Caller, WatchMemory]:
     caller = Caller(backend, count().__next__)
     caller.is_reading = False
     caller.h2.increment_flow_control_window(1 << 30)
-    method = caller.methods[f"/etcdserverpb.{WATCH}".encode()]
-    assert isinstance(method, WatchMethod)
-    return backend, caller, method.memory
+    return backend, caller, caller.watches.memory
 
 
 def watch_history(caller: Caller) -> Watching:

@@ -1,0 +1,1 @@
+"""Real members decide who a caller is, and what that caller may see and do."""

@@ -1,0 +1,1 @@
+"""Real members at their limits of memory, size and load."""

@@ -1,0 +1,1 @@
+"""Every real member gets the same data, through the log, snapshots and changes of members."""

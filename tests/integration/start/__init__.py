@@ -1,0 +1,1 @@
+"""How real members found, join, restart, are forced, and stop."""

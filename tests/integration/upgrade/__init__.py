@@ -1,0 +1,1 @@
+"""Data and members of earlier releases, beside those of this one."""
