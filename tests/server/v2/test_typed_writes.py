@@ -44,8 +44,8 @@ ENCODERS = {
 #: These are parts of HTTP libraries, which send their own `User-Agent`.
 LIBRARY_ENCODERS = {
     "hackney": (quote_plus, "!$()*@"),
-    "aiohttp": (quote_plus, "!$'()*,/:?@"),
-    "axios": (quote_plus, "!$'()*,:[]"),
+    "aiohttp's query": (quote_plus, "!$'()*,/:?@"),
+    "axios's query": (quote_plus, "!$'()*,:[]"),
 }
 #: What one of `ENCODERS` could have written.
 VALID_ENCODING = re.compile(r"(?:[A-Za-z0-9+._~!'()*-]|%[0-9A-Fa-f]{2})*")
@@ -77,7 +77,7 @@ def test_the_text_of_every_encoder_is_stored_exactly(encoder):
     for text in draw_texts(encoder, 1500):
         layout = source.choice(["value={}", "value={}&ttl=5", "dir=false&value={}&quorum=true"])
         form = layout.format(encode(text, unescaped))
-        is_query = source.random() < 0.3
+        is_query = encoder.endswith("query") or source.random() < 0.3
         for is_typed in clients:
             assert outcome_of(form, is_typed=is_typed, is_query=is_query) == text, form
 
@@ -107,6 +107,10 @@ def test_text_that_is_not_encoded_is_stored_exactly_or_fails_or_is_an_encoding(r
     ("form", "cause"),
     [
         ("value=ab+cd==", ENCODE),
+        ("value=ab+cd/ef", ENCODE),
+        ("value=2027-01-09T12:00:00+01:00", ENCODE),
+        ("value=http://x/?a=1&value=2", '"value" is given twice'),
+        ("value=http://x/chat?model=a&stream=true", 'end before "&stream"'),
         ("value=postgres://db/app?a=1&user=x", ENCODE),
         ("value=new&prevExists=false", 'write "prevExist"'),
         ("value=new&prevExists=true", 'write "prevExist"'),
@@ -115,6 +119,13 @@ def test_text_that_is_not_encoded_is_stored_exactly_or_fails_or_is_an_encoding(r
 )
 def test_what_no_library_can_mean_fails_for_a_library_too(form, cause):
     assert cause.encode() in outcome_of(form, is_typed=False).cause
+
+
+def test_a_library_deletes_nothing_on_one_of_two_conditions():
+    request = Request("DELETE", b"/v2/keys/k", b"", b"text/plain", b"prevValue=a&prevValue=b")
+    with pytest.raises(EtcdError) as raised:
+        mistakes.parse_write(request)
+    assert b"given twice" in raised.value.cause
 
 
 # The real programs
@@ -270,6 +281,7 @@ def test_the_rule_covers_every_kind_of_body(member, query, options):
         ("PUT", "app//port?api_key=1", "value=new&"),
         ("PUT", "app/port/?prevIndex=0", "value=Ann+%3Cann@example.org%3E"),
         ("PUT", "app/port?prevValue=held&prevExists=true", "value=held&ttl=50"),
+        ("PUT", "app/port?ttl=60", "value=who?&dir=false&ttl=50&ttl=50"),
         ("DELETE", "app/?recursive=true", None),  # Patroni
     ],
 )
