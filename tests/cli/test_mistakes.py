@@ -169,6 +169,28 @@ def test_a_command_that_changes_something_rejects_each_kind_of_mistake(row, atte
         assert (has_run, code != 0, reason in error) == (False, True, True), (words, error)
 
 
+@pytest.mark.parametrize(
+    "name",
+    ["snapshot restore", *(row.name for row in offline_commands() if row.takes_member_flags)],
+)
+def test_the_member_flags_that_describe_a_new_directory_obey_the_rule(
+    name, tmp_path, monkeypatch, capsys
+):
+    monkeypatch.chdir(tmp_path)
+    urls = ("http://a:1", "http://b:1")
+    for flag in (
+        "data-dir",
+        "name",
+        "initial-cluster",
+        "initial-advertise-peer-urls",
+        "config-file",
+    ):
+        for texts, error in (([""], "is empty"), (urls, "is given twice")):
+            words = [*name.split(), "source", *(f"-{flag}={text}" for text in texts)]
+            assert etcdpy_main._run(words, {}) == 2, words
+            assert f"--{flag} {error}" in capsys.readouterr().err
+
+
 @pytest.mark.parametrize(("program", "group"), GROUPS)
 @pytest.mark.parametrize("word", ["nothing", ""])
 def test_an_unknown_subcommand_is_an_error_that_names_the_right_ones(program, group, word, attempt):
@@ -214,6 +236,8 @@ def test_a_proxy_has_no_subcommand_but_start(proxy, capsys):
         ("v2", "set /a ''"),
         ("v2", "user grant ann --roles a --roles b"),
         ("etcdpy", "init prod --backup-url '' --mail-to ''"),
+        ("etcdpy", "restore url --name a --name a --wal-dir '' --cert-file '' --discovery ''"),
+        ("etcdpy", "import old --log-level info --log-level debug --initial-cluster-token ''"),
     ],
 )
 def test_what_scripts_rely_on_still_runs(program, line, attempt):

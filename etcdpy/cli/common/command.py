@@ -14,6 +14,7 @@ from etcdpy.base.errors import ConfigError, FatalError
 from etcdpy.base.go.flag_syntax import FlagError
 from etcdpy.base.go.os_errors import describe_error
 from etcdpy.base.progress import printable
+from etcdpy.cli.common import member_flags
 from etcdpy.cli.common.flags import Flag, Options, parser_of
 from etcdpy.server.settings.config import Config
 from etcdpy.server.settings.sources import CommandLine, HelpRequested, UsageError, read_command_line
@@ -130,4 +131,5 @@ def _read_member_flags(words: list[str]) -> tuple[list[str], CommandLine]:
     while (line := read_command_line(words)).extra:
         # Parsing stops at the first argument, so `extra` begins with it. Take it out and retry.
         arguments.append(words.pop(-len(line.extra)))
+    member_flags.check(line)
     return arguments, line
