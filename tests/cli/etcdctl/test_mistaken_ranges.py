@@ -4,6 +4,7 @@ import shlex
 
 import pytest
 
+from etcdpy.cli.etcdctl.commands.kv import watch
 from etcdpy.cli.etcdctl.v2 import etcdctl as v2_etcdctl
 from tests.cli.etcdctl.cluster import LEAVES_SOCKETS, started
 from tests.cli.etcdctl.in_process import run
@@ -45,6 +46,8 @@ def state_of(member):
         ("3", "del /app/my key", "add --range"),
         ("3", "del /app/my --prev-kv true", "add --range"),
         ("3", "del / --prev-kv true", "--FLAG=true"),
+        ("3", "del / app/my", "add --range"),
+        ("3", "role grant-permission app read / app/my", "add --range"),
         ("3", "role grant-permission app read /app/my key", "add --range"),
         ("3", "put motd back at noon", "quote a value"),
         ("3", "del motd --backup ''", "--backup is empty"),
@@ -80,10 +83,30 @@ def test_a_transaction_has_the_same_rules(filled, request_line):
 
 @pytest.mark.parametrize(
     ("line", "count"),
-    [("foo foo9", 2), ("foo1 foo5", 1), ("/app/ /app0", 2), ("/ g --range", 5), ("'' --prefix", 6)],
+    [
+        ("foo foo9", 2),
+        ("foo1 foo5", 1),
+        ("/app/ /app0", 2),
+        ("f g", 3),
+        ("f foo9", 2),
+        ("/ motd --range", 5),
+        ("'' --prefix", 6),
+    ],
 )
 def test_a_range_that_was_meant_is_deleted(filled, line, count):
     assert etcdctl(filled, "del", *shlex.split(line)) == (0, f"{count}\n", "")
+
+
+@pytest.mark.parametrize(
+    ("flags", "error"), [("--state=", "is empty"), ("--state=a --state=b", "is given twice")]
+)
+def test_a_watch_does_not_run_without_the_state_file_that_was_meant(
+    member, monkeypatch, tmp_path, flags, error
+):
+    monkeypatch.setattr(watch._WatchLoop, "run", lambda _: pytest.fail("the watch has started"))
+    words = [f"--endpoints={member.client_url}", "watch", "motd", *flags.split()]
+    code, _, err = run(words, {}, b"", str(tmp_path))
+    assert (code, f"--state {error}" in err.decode()) == (128, True)
 
 
 def test_a_wide_permission_is_granted_with_the_flag(member):

@@ -50,15 +50,17 @@ def check_range(keys: Sequence[str], options: Options) -> None:
     """Reject two words that make a range by accident, as a key with a space does.
 
     Without `--range`, the end may differ from the key only from its last character on, as in
-    `foo foo9` or `key1 key5`.
+    `foo foo9`, `key1 key5` or `a c`. A key of one character has nothing before that, so a longer
+    end must begin with it: `del / tmp` would delete every key that begins with a slash.
 
     Raises: ArgumentsError.
     """
     if len(keys) < 2 or options.is_on("range"):
         return
     key, end = keys
-    # After a key of one character any end is near, but in `del / --prev-kv true` none was meant.
-    if not end.startswith(key[:-1]) or end in ("true", "false"):
+    common_start = key if len(key) == 1 and len(end) > 1 else key[:-1]
+    # In `del t1 --prev-kv true` the end is near, but none was meant.
+    if not end.startswith(common_start) or end in ("true", "false"):
         raise ArgumentsError(
             f"this means all keys from {go_quote(key)} up to {go_quote(end)}; add --range if you"
             " want that. Otherwise quote a key that has spaces, and write a flag as --FLAG=true"

@@ -78,6 +78,9 @@ class WatchArguments:
 
 def watch(invocation: Invocation) -> None:
     """Print events as they arrive."""
+    # A watch changes no key, but with the wrong state file it misses changes after a restart.
+    if mistake := invocation.options.find_mistake(STATE_FLAGS):
+        raise ArgumentsError(mistake)
     is_interactive = invocation.options.is_on("interactive")
     name = invocation.options.text("state")
     if is_interactive and name:
