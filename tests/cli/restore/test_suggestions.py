@@ -563,6 +563,23 @@ def test_a_prefix_may_begin_with_a_dash(app):
     assert "1 added" in app.ctl(*words_of(lines[-1])[1:])
 
 
+@both_apis
+def test_the_command_for_keys_without_a_common_prefix_runs_as_printed(tmp_path, api, capsys):
+    with Member(Kind.ETCDPY, tmp_path / "member", f"--backup-url={tmp_path}/backup") as member:
+        member.constants = QUICK
+        member.start().wait_for_log("shipped a checkpoint")
+        app = App((member, f"{tmp_path}/backup"), api, capsys)
+        app.root = "*"  # all keys, as `etcdctl top` prints it
+        keys = [f"{letter}-key" for letter in "abcdefghijkl"]
+        for key in keys:
+            app.ctl("set" if api == 2 else "put", key, "old")
+        for key in keys:
+            app.ctl("rm" if api == 2 else "del", key)
+        words = words_of(app.log().err.splitlines()[-1])
+        assert words[1:3] == ["restore", "/" if api == 2 else ""]
+        assert "12 added" in app.undo()
+
+
 @pytest.mark.parametrize("shell", ["sh", "bash"])
 def test_any_bytes_survive_a_shell(shell):
     words = [os.fsdecode(bytes(range(1, 256))), "", "\n\n", "-\t1", "a b'!*", "é\n"]

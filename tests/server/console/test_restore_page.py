@@ -207,7 +207,11 @@ def test_a_deleted_key_returns_from_its_history_until_that_is_compacted(
     assert stored(etcd) == {b"it's": (b"first", 0)}
 
     call(etcd, "kv/compaction", f'{{"revision": {revision_of(etcd)}}}')
-    cases = ((b"it's", r"$'it\x27s'", " --prefix"), (b"a $b/", shlex.quote("a $b/"), ""))
+    cases = (
+        (b"it's", r"$'it\x27s'", " --prefix"),
+        (b"", "''", " --prefix"),
+        (b"a $b/", shlex.quote("a $b/"), ""),
+    )
     for prefix, word, flag in cases:
         open_restore(page, etcd, revision, prefix=prefix)
         command = backup_command(etcd, word, f"--rev {revision}{flag}")
