@@ -137,15 +137,20 @@ def test_a_read_only_member_directory_with_a_separate_log_is_not_changed(old, ne
 )
 def test_the_new_member_may_not_write_into_the_source(old, new, flag, name):
     before = fingerprint(old)
-    assert f"overlaps the source {old}" in rejected(old, new, flag, str(old / name))
+    if flag == "--data-dir":
+        outcome = run_import(old, old / name)
+    else:
+        outcome = run_import(old, new, flag, str(old / name))
+    assert (outcome.code, f"overlaps the source {old}" in outcome.err) == (1, True)
+    assert not new.exists()
     assert fingerprint(old) == before
 
 
-def test_the_new_member_may_not_write_beside_a_database_that_is_given_as_a_file(old, new):
+def test_the_new_member_may_not_write_beside_a_database_that_is_given_as_a_file(old):
     before = fingerprint(old)
     folder = old / "member/snap"
-    flags = ("--skip-hash-check", "--data-dir", str(folder))
-    assert "overlaps the source" in rejected(folder / "db", new, *flags)
+    outcome = run_import(folder / "db", folder, "--skip-hash-check")
+    assert (outcome.code, "overlaps the source" in outcome.err) == (1, True)
     assert fingerprint(old) == before
 
 

@@ -462,8 +462,11 @@ def test_endpoints_of_two_clusters_are_rejected(
 
 
 @soak
-def test_an_unreachable_source_and_a_larger_cluster_are_rejected(target: Member) -> None:
+def test_an_unreachable_source_and_a_larger_cluster_are_rejected(
+    target: Member, monkeypatch: pytest.MonkeyPatch
+) -> None:
     url = f"http://127.0.0.1:{free_port()}"
     assert f"{url} does not respond" in run_import([url], target, code=1)
-    target.options = ("--initial-cluster", f"m1={target.peer_url},m2=http://127.0.0.1:1")
+    two_members = f"m1={target.peer_url},m2=http://127.0.0.1:1"
+    monkeypatch.setattr(type(target), "initial_cluster", two_members)
     assert "etcdctl member add" in run_import([url], target, code=1)
