@@ -87,6 +87,21 @@ def test_a_client_that_half_closes_at_once_gets_a_late_response(server, held):
         assert read_all(sock).startswith(b"HTTP/1.1 200 ")
 
 
+def test_a_long_pipeline_that_is_half_closed_at_once_gets_all_responses(server, held, monkeypatch):
+    """As with `nc -N < FILE`, the EOF is read long after it has arrived."""
+    monkeypatch.setattr(server.server.read_budget, "clock", lambda: 0.0)  # the server never stalls
+    slow = request(b"GET", b"/v2/keys/", is_last=False)
+    quick = request(b"GET", b"/version", b"Padding: %b\r\n" % (b"x" * 1000), is_last=False)
+    with connect(server.port) as sock:
+        sock.sendall(slow + quick * 80 + slow)
+        sock.shutdown(socket.SHUT_WR)
+        for _ in range(2):
+            wait_until(lambda: held, DEADLINE_S, "a read waits")
+            time.sleep(2 * (tcp_options.PROMPT_EOF_S + LAST_RESPONSE_S))
+            server.call(lambda: held.pop().set_result(0))
+        assert read_all(sock).count(b"HTTP/1.1 200 ") == 82
+
+
 def test_the_delay_of_an_eof_does_not_depend_on_when_it_is_read():
     with socket.create_server(("127.0.0.1", 0)) as listener:
         with socket.create_connection(listener.getsockname()) as client:

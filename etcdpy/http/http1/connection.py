@@ -278,8 +278,13 @@ class Connection(Channel):
             return True  # the v2 proxy sends those bytes in place of a half-close
         sock = None if self.transport is None else self.transport.get_extra_info("socket")
         delay_s = tcp_options.find_eof_delay_s(sock)
+        silent_s = self.server.read_budget.clock() - self._received_s
         if delay_s is None:
-            delay_s = self.server.read_budget.clock() - self._received_s
+            delay_s = silent_s
+        elif self._receiver.unread_bytes:
+            # An EOF behind a pipeline is read late. The client has acknowledged responses since,
+            # and the kernel reports the time of the last acknowledgement as that of the EOF.
+            delay_s = min(delay_s, silent_s)
         return delay_s >= tcp_options.PROMPT_EOF_S
 
     def connection_lost(self, exc: BaseException | None) -> None:
