@@ -78,6 +78,12 @@ def test_only_the_first_renewal_at_a_member_is_recorded(
     assert seen.observe(refresh(index, left_s)) == is_renewal
 
 
+def test_a_client_behind_a_load_balancer_may_always_renew_late() -> None:
+    members = [renewals.Renewals() for _ in range(3)]
+    found = [members[index % 3].observe(refresh(index, 60)) for index in range(2, 32)]
+    assert found == [False] * 3 + [True] * 27
+
+
 def test_the_key_that_was_written_longest_ago_is_forgotten(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(renewals, "KEYS_MAX", 2)
     seen = renewals.Renewals()

@@ -14,16 +14,18 @@ from etcdpy.tree.event import Event
 KEYS_MAX: Final = 100_000
 #: How much a renewal's TTL may differ from the recorded one, for clients that add jitter.
 TOLERANCE: Final = 0.1
-#: After a write through another member, at least this share of the TTL must be left. Otherwise that
-#: write may have shortened the TTL, and its line would get the blame for the extension.
-_LEFT_SHARE_MIN: Final = 0.25
+#: After a write through another member, the key must have this share of the time left that it had
+#: at the last write here. Otherwise that write may have shortened the TTL, and its line would get
+#: the blame for the extension. A share of the TTL would record a client that always renews late.
+_LEFT_SHARE_MIN: Final = 0.5
 
 
 class _Recorded(NamedTuple):
-    """The TTL of a key's last line, and the index of its last write through this member."""
+    """The TTL of a key's last line, and its last write through this member."""
 
     ttl_s: int
     modified_index: int
+    left_s: int  # the time that the key had left before that write, or else the new TTL
 
 
 class Renewals:
@@ -40,10 +42,12 @@ class Renewals:
         recorded = self._recorded.pop(key_hash, None)
         if node.expiration_ns is None:
             return False
+        before = event.prev_node
+        left_s = node.ttl_s if before is None or before.expiration_ns is None else before.ttl_s
         if recorded is not None and _is_renewal(event, recorded):
-            self._recorded[key_hash] = _Recorded(recorded.ttl_s, node.modified_index)
+            self._recorded[key_hash] = _Recorded(recorded.ttl_s, node.modified_index, left_s)
             return True
-        self._recorded[key_hash] = _Recorded(node.ttl_s, node.modified_index)
+        self._recorded[key_hash] = _Recorded(node.ttl_s, node.modified_index, left_s)
         if len(self._recorded) > KEYS_MAX:
             self._recorded.popitem(last=False)
         return False
@@ -61,4 +65,4 @@ def _is_renewal(event: Event, recorded: _Recorded) -> bool:
         return False
     if before.modified_index == recorded.modified_index:
         return True
-    return before.ttl_s >= _LEFT_SHARE_MIN * after.ttl_s
+    return before.ttl_s >= _LEFT_SHARE_MIN * recorded.left_s
