@@ -8,6 +8,7 @@ import sys
 
 import pytest
 
+from etcdpy.store.directory.layout import FORMAT_NAME
 from tests.harness.deadlines import DEADLINE_S
 from tests.style.files import name_of, nodes_of, python_files
 
@@ -27,6 +28,7 @@ COMMANDS = [
     "etcdpy run {}",
     "etcdpy salvage {} saved.db",
     "etcdpy verify {}",
+    "etcdpy verify data --wal-dir {}/wal",
     "etcdctl import {}/keys.json",
     "etcdutl backup --data-dir {} --backup-dir new",
     "etcdutl defrag --data-dir {}",
@@ -38,6 +40,8 @@ COMMANDS = [
 @pytest.mark.parametrize("place", ["locked", "locked/inner"])
 @pytest.mark.parametrize("command", COMMANDS)
 def test_a_folder_without_access_is_reported_as_such(tmp_path, command, place):
+    (tmp_path / "data").mkdir()
+    (tmp_path / "data" / FORMAT_NAME).touch()
     (tmp_path / "locked/inner").mkdir(parents=True)
     (tmp_path / "locked").chmod(0)
     name, *words = command.format(tmp_path / place).split()

@@ -10,7 +10,7 @@ from etcdpy.base.errors import ConfigError, ContentError, FatalError
 from etcdpy.base.system.paths import exists, is_dir
 from etcdpy.cli.verify import checksums
 from etcdpy.cli.verify.checksums import IntactSnapshot
-from etcdpy.cli.verify.files import ScratchVersions, SourceFiles
+from etcdpy.cli.verify.files import ScratchVersions, SourceFiles, accessing
 from etcdpy.cli.verify.report import CannotCheckError, Report
 from etcdpy.cli.verify.summary import show_summary
 from etcdpy.cli.verify.version_files import VersionCheck
@@ -39,8 +39,9 @@ from etcdpy.tree.tree import Tree
 
 def check_data_directory(path: str, wal_dir: str, report: Report) -> None:
     """Check a directory that a member has used. Raises: CannotCheckError."""
-    if wal_dir and not is_dir(wal_dir):
-        raise CannotCheckError(f"--wal-dir {wal_dir} is not a directory")
+    with accessing(wal_dir):
+        if wal_dir and not is_dir(wal_dir):
+            raise CannotCheckError(f"--wal-dir {wal_dir} is not a directory")
     files = SourceFiles()
     layout = Layout(normpath(path), normpath(wal_dir) if wal_dir else "")
     with ExitStack() as stack:
