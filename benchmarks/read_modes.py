@@ -1,8 +1,8 @@
 """Linearizable and stale v2 reads, at the leader, at a follower and on a single member.
 
-A plain GET is linearizable here, but stale in etcd and in release 1.0. So each server gets the
-request that has the case's guarantee. Only the cases with a curl process compare plain GETs,
-because they show what a script notices after a change of server. A failed request ends the run.
+A plain GET is linearizable here, but stale in etcd. So each server gets the request that has the
+case's guarantee. Only the cases with a curl process compare plain GETs, because they show what a
+script notices after a change of server. A failed request ends the run.
 """
 
 import contextlib
