@@ -52,10 +52,15 @@ def decide(settings: Settings, evidence: Evidence) -> Decision:
 
 
 def _decide_with_store(settings: Settings, store: Store) -> Resume | Exit:
+    if not (settings.lists_others and store.has_always_been_alone):
+        return Resume()
+    if store.other_cluster_url:
+        return Exit(ConfigError(reasons.explain_other_cluster(store)))
+    # Tools that grow a single member write the final list before they add the others.
+    if settings.is_added:
+        return Resume()
     # As after a first try, each listed member may have such a store, and serve its own cluster.
-    if settings.lists_others and store.has_always_been_alone:
-        return Exit(ConfigError(reasons.explain_lone_store(store.path)))
-    return Resume()
+    return Exit(ConfigError(reasons.explain_lone_store(store)))
 
 
 # A member without --auto-repair and --join. It sends no join requests.

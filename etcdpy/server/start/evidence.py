@@ -44,8 +44,10 @@ class Store(NamedTuple):
 
     path: str
     # This member has founded it alone and empty. It has never had another member, and has not been
-    # forced or recovered. Finding that out reads the log, so it is checked only if `lists_others`.
+    # restored, imported, forced or recovered. That is checked only if `lists_others`.
     has_always_been_alone: bool = False
+    # Only for such a store: a listed peer that reports a cluster of several members, or "".
+    other_cluster_url: str = ""
 
 
 class Backup(NamedTuple):

@@ -66,6 +66,18 @@ async def look_up_existing(config: Config, tls: ClientTls | None) -> Listed:
     return Listed(member_id, running.members, member_id in running.started_ids, running.id)
 
 
+async def find_other_cluster(config: Config, tls: ClientTls | None) -> str:
+    """Return the URL of a listed peer that reports a cluster of several members, or ""."""
+    listed = read_initial_cluster(config)
+    urls = [url for name in listed if name != config.name for url in listed[name]]
+    async with PeerClient(tls) as client:
+        clusters = await asyncio.gather(*(joining.find_cluster(client, url) for url in urls))
+    for cluster in clusters:
+        if cluster is not None and len(cluster.members) > 1:
+            return cluster.url
+    return ""
+
+
 async def fetch_started_ids(client: PeerClient, urls: Iterable[str]) -> set[int]:
     """Return the members that a cluster at any of these peer URLs has seen start."""
     clusters = await asyncio.gather(*(joining.find_cluster(client, url) for url in urls))

@@ -154,8 +154,11 @@ class Starter:
         quarantine = find_quarantine(start.data_dir) if self._settings.repairs_itself else None
         if quarantine is not None and quarantine.is_rolled_back:
             raise RolledBackError(quarantine.evidence)
-        is_alone = self._settings.lists_others and directory.has_always_been_alone(start)
-        decision = decide(self._settings, Evidence(Store(start.data_dir.path, is_alone)))
+        store = Store(start.data_dir.path)
+        if self._settings.lists_others and directory.has_always_been_alone(start):
+            url = await flags.find_other_cluster(self._config, self._site.tls.dialing)
+            store = store._replace(has_always_been_alone=True, other_cluster_url=url)
+        decision = decide(self._settings, Evidence(store))
         if isinstance(decision, Exit):
             raise decision.error
         return start

@@ -6,7 +6,7 @@ from typing import Final
 from etcdpy.base.errors import SAVE_FIRST
 from etcdpy.base.manual import MANUAL
 from etcdpy.server.healing.join_protocol import JoinRequest, Loss
-from etcdpy.server.start.evidence import Responses, Settings
+from etcdpy.server.start.evidence import Responses, Settings, Store
 from etcdpy.server.start.responses import list_all_joiners, list_joiners, select_silent
 
 #: How many silent peers a reason names.
@@ -35,13 +35,29 @@ _REPLACE_REMEDY: Final = (
 )
 
 
-def explain_lone_store(path: str) -> str:
-    """The flags describe a cluster of several, and the store one that has always been alone."""
+def explain_lone_store(store: Store) -> str:
+    """The flags describe a new cluster of several, and the store one that has always been alone."""
     return (
-        f"--initial-cluster lists several members, but {path} holds a cluster that has only ever"
-        " had this member, so it would serve other data than they do; to keep that data, list only"
-        " this member, and add the others with 'etcdctl member add'; to found the listed cluster"
-        f" without it, move {path} aside; see {MANUAL}/guides/members.md"
+        f"{_describe_lone(store)}; to keep that data, list only this member or set"
+        " --initial-cluster-state=existing, and add the others, which must be empty, with 'etcdctl"
+        f" member add'; only to found the listed cluster without that data, move {store.path}"
+        f" aside; see {MANUAL}/guides/members.md"
+    )
+
+
+def explain_other_cluster(store: Store) -> str:
+    """A store has always been alone, and a listed peer runs in a cluster of several."""
+    return (
+        f"{_describe_lone(store)}, and {store.other_cluster_url} belongs to a cluster of several;"
+        " to keep this member's data, list only this member; only to join that cluster without that"
+        f" data, move {store.path} aside; see {MANUAL}/guides/members.md"
+    )
+
+
+def _describe_lone(store: Store) -> str:
+    return (
+        f"--initial-cluster lists several members, but {store.path} holds a cluster that has only"
+        " ever had this member"
     )
 
 

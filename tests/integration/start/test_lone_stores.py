@@ -1,4 +1,4 @@
-"""A member whose store has always been alone exits if `--initial-cluster` lists others."""
+"""A member whose store has always been alone exits if the flags make it part of another cluster."""
 
 import pytest
 
@@ -56,6 +56,42 @@ def test_three_members_that_ran_alone_exit_and_then_form_one_cluster(tmp_path, o
         cluster.identify()
         cluster.restart([cluster.add()])
         assert [keys_of(member) for member in cluster.members] == 2 * [KEYS]
+
+
+@pytest.mark.parametrize("options", [(), ("--auto-repair",)], ids=["plain", "auto-repair"])
+def test_a_single_member_grows_after_a_restart_with_the_final_list(tmp_path, options):
+    with Cluster(Kind.ETCDPY, tmp_path, 1, *options) as cluster:
+        (first,) = cluster.start().members
+        write_keys(first)
+        first.state = "existing"
+        check_starts(first)
+
+        second = cluster.add()
+        first.stop()
+        first.peers = second.peers
+        cluster.restart()
+        assert [keys_of(member) for member in cluster.members] == 2 * [KEYS]
+
+
+def test_an_added_member_does_not_serve_the_store_of_its_first_try(tmp_path):
+    with Cluster(Kind.ETCDPY, tmp_path, 1) as cluster:
+        (first,) = cluster.start().members
+        write_keys(first)
+        second = cluster.add()
+        peers = second.peers
+        second.peers = [f"{second.name}={second.peer_url}"]
+        second.state = "new"
+        second.launch()
+        second.wait_ready()
+        second.stop()
+
+        second.peers = peers
+        second.state = "existing"
+        check_exits(second)
+        assert f"{first.peer_url} belongs to a cluster of several" in second.log_text()
+        wipe(second)
+        cluster.restart()
+        assert keys_of(second) == KEYS
 
 
 def test_a_forced_store_starts(tmp_path):

@@ -64,12 +64,18 @@ PAGE = ROOT / "docs/internals/healing.md"
 #: pattern for its representation.
 ROWS = {
     "Always alone": [
-        (settings._replace(lists_others=True), Evidence(LONE_STORE), "move /d aside")
-        for settings in (PLAIN, ADDED, REPAIR)
+        (PLAIN._replace(lists_others=True), Evidence(LONE_STORE), "state=existing"),
+        (REPAIR._replace(lists_others=True), Evidence(LONE_STORE), "state=existing"),
+        (
+            ADDED._replace(lists_others=True),
+            Evidence(LONE_STORE._replace(other_cluster_url=URLS[1])),
+            "belongs to a cluster of several.* move /d aside",
+        ),
     ],
     "Usable store": [
         (SOLE, Evidence(LONE_STORE), "Resume"),
         (RESTORING, Evidence(LONE_STORE), "Resume"),
+        (ADDED._replace(lists_others=True), Evidence(LONE_STORE), "Resume"),
         (PLAIN._replace(lists_others=True), Evidence(Store("/d")), "Resume"),
     ],
     "Unfinished repair": [(ADDED, seen(request=lost(Loss.DAMAGED)), "start .* --auto-repair")],
