@@ -16,8 +16,9 @@ Two pure functions hold the rules. Read them after `evidence`, which defines the
 Found and Join create an empty *store*, which neither votes nor serves until it is *admitted*
 (`member.admission`). It claims its member ID from the other members, and waits without a limit:
 
-- A new cluster needs all of its initial members, each without data. With --join, whose members
-  have all responded already, or with --if-empty=new, a majority is enough.
+- A new cluster needs all of its initial members, each without data. With --join, `decide` has
+  checked that before any store was created, so the admission asks only a majority again. Only
+  --if-empty=new lets a majority found a cluster without the others.
 - A store in a running cluster needs a majority of the other voters. An initial member that was
   present at the founding needs only a majority that includes itself.
 - The only initial member admits itself, after listening for 1.2 seconds for former peers. An

@@ -78,7 +78,7 @@ class BackupSource:
         self._expiry_s = running_loop().time() + CHECK_INTERVAL_S
         self._on_listed()
 
-    async def restore(self, site: Site, *, is_sole: bool) -> str:
+    async def restore(self, site: Site, *, is_unconfirmed: bool) -> str:
         """Fill the closed data directory, and return a line for the journal.
 
         After a failure the result is "", the directory is fresh, and `describe` says why.
@@ -93,7 +93,7 @@ class BackupSource:
         log.warning("%s", waiting.condition.refusal)
         async with serving(waiting, site.clients, site.peers, site.tls):
             try:
-                return await to_thread(self._restore, diallers if is_sole else None)
+                return await to_thread(self._restore, diallers if is_unconfirmed else None)
             except (ConfigError, FatalError) as error:
                 await to_thread(self.discard_interrupted_restore)
                 problem = (

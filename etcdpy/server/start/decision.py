@@ -1,7 +1,8 @@
 """Decides what a starting member does. No I/O and no clock.
 
 The first rule that applies decides. A running cluster takes precedence over a backup, and a backup
-over a new cluster. A member that knows of a cluster never founds an empty one.
+over a new cluster. A member that knows of a cluster never founds an empty one. Without repairs, it
+may get `Found` beside its running cluster, but that cluster then admits or rejects the new store.
 
 With `--join`, a cluster is created only if every address responds as a joiner with the same flags
 and the same list of the others. Only the first of them decides, and tells the others once it is a
@@ -252,7 +253,7 @@ def _create_cluster(settings: Settings, evidence: Evidence, agreed: Found | None
     if not evidence.has_listened:
         return Wait()
     if _has_backup(settings, evidence):
-        return Restore(is_sole=agreed is None or len(agreed.members) == 1)
+        return Restore(is_unconfirmed=agreed is None or len(agreed.members) == 1)
     if agreed is None:
         return _follow_flags(settings, evidence)
     return _found(evidence, agreed)
@@ -299,7 +300,9 @@ def _blame_backup(settings: Settings, backup: Backup, decision: Decision) -> Dec
     backup_wait = _check_backup(settings, backup)
     if backup_wait is None:
         return decision
-    assert isinstance(decision, Wait)  # any other decision has passed that check
+    # Any other decision has passed that check, except `_follow_founder`'s. That needs a FOUND
+    # response, which rules out that all are joiners: only a JOINER's `request` is decoded.
+    assert isinstance(decision, Wait)
     if backup.is_checked and not _find_backup_obstacle(settings, backup):
         return Wait(decision.reason, backup_wait.step)  # a repeated listing must not hide it
     return backup_wait

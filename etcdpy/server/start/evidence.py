@@ -80,6 +80,8 @@ class Evidence(NamedTuple):
     #     NEW       the directory is empty, and nothing suggests that a cluster exists
     #     EMPTY     it is empty, but the member has learned of a cluster, now or in an earlier run
     #     others    its store is damaged, rolled back or removed from the cluster
+    #
+    # So NEW and EMPTY differ only in what the member knows, and only NEW may found a cluster.
     request: JoinRequest = _NO_REQUEST
     obstacle: str = ""  # why that store must not be replaced without an operator
     full_disk: str = ""  # a directory that has no room for a new store
@@ -132,7 +134,7 @@ class Restore(NamedTuple):
     If that fails, the directory is empty again, and `Backup.problem` says why.
     """
 
-    is_sole: bool  # no peer has confirmed the loss, so a dial stops the restore or its result
+    is_unconfirmed: bool  # no peer has confirmed the loss, so a dial stops it or its result
 
 
 class Step(Enum):

@@ -137,8 +137,8 @@ class Starter:
                 raise error
             case Found() | Join():
                 return await self._create(decision, store_id)
-            case Restore(is_sole):
-                await self._restore(is_sole=is_sole)
+            case Restore(is_unconfirmed):
+                await self._restore(is_unconfirmed=is_unconfirmed)
             case Wait(reason, Step.ASK_FOR_REPLACEMENT):
                 directory.log_repair(reason)
                 self._need = Need(Loss.EMPTY)
@@ -183,11 +183,11 @@ class Starter:
         bootstrap.log_start(config, start)
         return start
 
-    async def _restore(self, *, is_sole: bool) -> None:
+    async def _restore(self, *, is_unconfirmed: bool) -> None:
         assert self._backup is not None
         if not self._settings.has_join:
             await plan_bootstrap(self._config)  # flags that could found no cluster restore none
-        if detail := await self._backup.restore(self._site, is_sole=is_sole):
+        if detail := await self._backup.restore(self._site, is_unconfirmed=is_unconfirmed):
             self._actions = ((Action.RESTORE, detail),)
             self._need = None
 

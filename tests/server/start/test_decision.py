@@ -98,8 +98,8 @@ ROWS = {
         (REPAIR, seen(REJECTED, request=lost(Loss.EMPTY, former_id=1)), Wait(step=Step.FORGET_ID)),
     ],
     "All disks lost": [
-        (RESTORING, among(*ALL_EMPTY, backup=BACKUP), Restore(is_sole=False)),
-        (RESTORING, among(*ALL_NEW[:2], empty(3), backup=BACKUP), Restore(is_sole=False)),
+        (RESTORING, among(*ALL_EMPTY, backup=BACKUP), Restore(is_unconfirmed=False)),
+        (RESTORING, among(*ALL_NEW[:2], empty(3), backup=BACKUP), Restore(is_unconfirmed=False)),
     ],
     "Known cluster": [
         (PLAIN, seen(request=lost(Loss.EMPTY), listed=LISTED), "shows that a cluster has run"),
@@ -173,13 +173,13 @@ ROWS = {
         (backed_up(SOLE, "restore"), seen(backup=BACKUP, has_listened=False), Wait()),
     ],
     "Restore ordered": [
-        (backed_up(SOLE, "restore"), seen(backup=BACKUP), Restore(is_sole=True)),
-        (backed_up(repairing(SOLE), "restore"), seen(backup=BACKUP), Restore(is_sole=True)),
-        (RESTORING, among(*ALL_NEW, backup=BACKUP), Restore(is_sole=False)),
+        (backed_up(SOLE, "restore"), seen(backup=BACKUP), Restore(is_unconfirmed=True)),
+        (backed_up(repairing(SOLE), "restore"), seen(backup=BACKUP), Restore(is_unconfirmed=True)),
+        (RESTORING, among(*ALL_NEW, backup=BACKUP), Restore(is_unconfirmed=False)),
         (
             RESTORING,
             among(founder(1, seeds=URLS[:1], candidates=URLS[:1]), backup=BACKUP),
-            Restore(is_sole=True),
+            Restore(is_unconfirmed=True),
         ),
     ],
     "Used ID": [
