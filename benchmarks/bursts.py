@@ -211,6 +211,29 @@ def _change_v2(stage: Stage, path: str, body: object = None, method: str = "PUT"
     assert response.status in (200, 201), response
 
 
+def _list_with_new_password(stage: Stage) -> None:
+    """The reads share one password check, whose end releases them a second time."""
+    _change_v2(stage, "users/root", {"user": "root", "password": "pw"})
+    _change_v2(stage, "users/lister", {"user": "lister", "password": "pw", "roles": ["root"]})
+    _change_v2(stage, "enable")
+    _release_http(_get("/v2/keys/d", basic("lister:pw")), stage)
+    _change_v2(stage, "enable", method="DELETE")
+    _change_v2(stage, "users/lister", method="DELETE")
+
+
+def _list_as_v3_root(stage: Stage) -> None:
+    url = stage.member.client_url
+    with Client(url) as client:
+        client.auth.add_user("root", "pw")
+        client.auth.grant_role("root", "root")
+        client.auth.enable()
+    _release_http(_get("/v2/keys/d", _ROOT), stage)
+    with Client(url, user="root", password="pw") as root:
+        root.auth.disable()
+    with Client(url) as client:
+        client.auth.delete_user("root")
+
+
 def _revoke_v2(stage: Stage) -> None:
     _change_v2(stage, "users/root", {"user": "root", "password": "pw"})
     _change_v2(stage, "roles/app", {"role": "app", "permissions": {"kv": {"read": ["/*"]}}})
@@ -269,6 +292,8 @@ class Case(NamedTuple):
 
 CASES = (
     Case("v2 listings", 0.2, partial(_release_http, _get("/v2/keys/d"))),
+    Case("v2 listings, password", 0.2, _list_with_new_password),
+    Case("v2 listings, v3's password", 0.2, _list_as_v3_root),
     Case("v2 gets", 0.5, partial(_release_http, _get("/v2/keys/d/0"))),
     Case("v2 listings, election", 0.5, _list_during_election),
     Case("v2 gets that time out", 0.5, _time_out),

@@ -70,6 +70,8 @@ class Policy:
     def __init__(self, tree: Tree, kv_machine: KVStateMachine) -> None:
         self.v2_store = AuthStore(tree)
         self._kv_machine = kv_machine
+        #: Grows with each change of either API's switch, users or roles that this member applies.
+        self.changes_count = 0
 
     def mode(self) -> Mode:
         """Return the cluster's mode."""

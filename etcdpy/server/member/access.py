@@ -37,10 +37,11 @@ def guard_watches(replica: Replica, v2_watches: OpenWatches, v3_watches: WatchMe
 
     The state machines report such a change before they apply the next entry, and before they pass
     on the events of a snapshot. So no watch gets a value that was written after it lost its
-    permission.
+    permission. The change is also counted, for the requests that wait after their check.
     """
 
     def recheck() -> None:
+        replica.policy.changes_count += 1
         v2_watches.recheck()
         v3_watches.recheck()
 
