@@ -226,6 +226,11 @@ class _LoginGuard(_Guard):
     on. It becomes invalid when v3 gets authentication, and the client then logs in again.
     """
 
+    def _wait(self, call: Call, message: bytes) -> None:
+        # A learner serves v2's root too, whose login needs no entry in the log.
+        self._context.check_available(call, is_for_learners=self._mode() in V2_ROOT_MODES)
+        self._context.after_read_index(call, partial(self._pass_on, call, message))
+
     async def _admit(self, call: Call, message: bytes) -> bool:
         """Respond to v2's root. The wrapped method tells others that v3 has no authentication."""
         header = _basic_header_of(message)

@@ -12,6 +12,7 @@ import pytest
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.conformance.v3.player import Player, start
 from tests.harness import commands
+from tests.harness.auth_requests import http, succeed
 from tests.harness.cluster import Cluster
 from tests.harness.deadlines import DEADLINE_S
 from tests.harness.learners import add_learner, promote
@@ -59,6 +60,22 @@ def test_a_learner_serves_serializable_reads_and_is_promoted_through_a_follower(
             # The two remaining members have a quorum only if the promoted one votes.
             cluster.leader().kill()
             assert cluster.leader()
+
+
+@pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
+def test_the_root_of_v2_logs_in_at_a_learner(tmp_path: Path) -> None:
+    with Cluster(Kind.ETCDPY, tmp_path, 1, steady=True) as cluster:
+        leader = start(cluster).leader()
+        succeed(leader, "put", "a", "1")
+        with Player(leader.client_url) as player:
+            learner, _ = add_learner(cluster, player)
+        learner.launch()
+        learner.wait_ready()
+        root = {"user": "root", "password": "pw"}
+        assert http(leader, "PUT", "/v2/auth/users/root", root).status == 201
+        assert http(learner, "PUT", "/v2/auth/enable").status == 200
+        assert succeed(learner, "--user=root:pw", "get", "a", "--consistency=s") == "a\n1\n"
+        succeed(learner, "--user=root:pw", "snapshot", "save", tmp_path / "backup.db")
 
 
 def _can_vote(player: Player) -> bool:
