@@ -22,7 +22,7 @@ LOGIN = "--user=root:pw"
 
 
 @pytest.fixture(scope="module")
-def survivor(tmp_path_factory):
+def member_without_quorum(tmp_path_factory):
     directory = tmp_path_factory.mktemp("cluster")
     (directory / "secret").write_text("pw")
     flag = f"--root-password-file={directory / 'secret'}"
@@ -34,6 +34,18 @@ def survivor(tmp_path_factory):
             member.wait_for_log("ready to serve client requests", deadline_s=DEADLINE_S)
         cluster.members[1].kill()
         yield cluster.members[0]
+
+
+@pytest.fixture
+def survivor(member_without_quorum, monkeypatch):
+    """A login gives up after a second, because it would use all of a test's long timeout."""
+    log_in = BlockingChannel.log_in
+
+    def log_in_briefly(channel, _deadline_s):
+        return log_in(channel, time.monotonic() + 1)
+
+    monkeypatch.setattr(BlockingChannel, "log_in", log_in_briefly)
+    return member_without_quorum
 
 
 def test_cluster_status(survivor):
