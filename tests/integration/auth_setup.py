@@ -26,6 +26,7 @@ ACCEPTED = {
     Needs.NOTHING: dict.fromkeys(PROTECTED, CALLERS),
     Needs.STATUS: {"v2": CALLERS, "v3": _USERS, "both": _USERS},
     Needs.USER: {"v2": (ROOT,), "v3": _USERS, "both": _USERS},
+    Needs.OWN_TOKEN: {"v2": (), "v3": _USERS, "both": _USERS},
     Needs.V3_KEYS: {"v2": (ROOT,), "v3": (PERMITTED, ROOT), "both": (PERMITTED, ROOT)},
     Needs.V2_KEYS: {"v2": (PERMITTED, ROOT), "v3": (ROOT,), "both": (PERMITTED, ROOT)},
     Needs.V3_ROOT: dict.fromkeys(PROTECTED, (ROOT,)),

@@ -26,7 +26,16 @@ from tests.harness.process import ROOT as REPOSITORY
 from tests.harness.process import Kind, wait_until
 from tests.harness.saved_v2 import read_saved_v2
 from tests.integration.auth_setup import PROTECTED, REQUESTS, ROOT, AuthSetup, http_requests
-from tests.integration.permissions import ANY, BROWSING, LOCAL, NOT_LOCAL, ROUTES, RPCS, Needs
+from tests.integration.permissions import (
+    ANY,
+    BROWSING,
+    CONSOLE_ROUTES,
+    LOCAL,
+    NOT_LOCAL,
+    ROUTES,
+    RPCS,
+    Needs,
+)
 
 pytestmark = [
     pytest.mark.filterwarnings("ignore::ResourceWarning"),
@@ -44,7 +53,7 @@ NO_QUORUM = ("timed out", "deadline exceeded", "no leader", "cannot confirm", "i
 
 
 def test_every_route_and_rpc_is_declared():
-    names = {*RPCS, *(f"browse {name}" for name in BROWSING)}
+    names = {*RPCS, *CONSOLE_ROUTES, *(f"browse {name}" for name in BROWSING)}
     for path, methods in ROUTES["client"].items():
         names |= {f"{method} {path}" for method, needs in methods.items() if needs is not Needs.RPC}
     assert sorted([*LOCAL, *NOT_LOCAL]) == sorted(names)
@@ -88,6 +97,9 @@ def list_probes(member, v2_headers, v3_headers):
             yield f"{method} {target}", is_local, partial(route, method, target)
     for name in BROWSING:
         yield name, f"browse {name}" in LOCAL, partial(route, "GET", f"/ui/api/v2/browse/{name}")
+    for name in CONSOLE_ROUTES:
+        send = partial(is_route_served, member.client_url, v3_headers, *name.split())
+        yield name, name in LOCAL, send
     for path, cases in RPCS.items():
         for _, fields in cases:
             is_local = path in LOCAL and not fields.get("linearizable")

@@ -49,6 +49,7 @@ from tests.integration.auth_setup import (
 from tests.integration.permissions import (
     ANY,
     BROWSING,
+    CONSOLE_ROUTES,
     KV_VARIANTS,
     ROUTES,
     RPCS,
@@ -257,6 +258,18 @@ def test_each_request_needs_what_is_declared(auth_setup, list_rows, port, form):
             assert SECRET not in text
             assert b64encode(SECRET.encode()).decode() not in text
     assert read_state(setup) == before
+
+
+@pytest.mark.parametrize(("name", "needs"), CONSOLE_ROUTES.items())
+def test_each_route_of_the_console_needs_what_is_declared(auth_setup, name, needs):
+    setup = auth_setup
+    for caller in CALLERS:
+        headers = {**setup.headers(caller, "v3"), CONSOLE_HEADER: "1"}
+        with setup.member.connect() as connection:
+            status = connection.request(*name.split(), None, headers).status
+        assert status in ((200,) if caller in setup.expected(needs) else (400, 401)), caller
+        if needs is Needs.OWN_TOKEN and status == 200:
+            setup.asker.log_in(caller)
 
 
 def test_every_http_route_has_a_declared_permission() -> None:
