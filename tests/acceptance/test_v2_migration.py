@@ -44,6 +44,7 @@ pytestmark = [
 GUIDE = "docs/guides/migrate.md"
 #: Has the clients' settings and the way back.
 REFERENCE = "docs/reference/import.md"
+PROGRAMS = "docs/guides/v2-programs.md"
 PASSWORDS = {"root": "root's secret", "app": "secret", "patroni": "secret"}
 #: etcd spends a bcrypt hash on each request, so the clients are slow on purpose.
 INTERVAL_S = 0.5
@@ -81,8 +82,9 @@ class Team:
         return self.machines.run(get_block(page, fragment).text)
 
     def settings(self, language: str) -> str:
-        """Return the reference's first block in that language."""
-        text, *_ = re.findall(rf"```{language}\n(.*?)```", (ROOT / REFERENCE).read_text(), re.S)
+        """Return the first block in that language that connects a v2 program to the cluster."""
+        blocks = re.findall(rf"```{language}\n(.*?)```", (ROOT / PROGRAMS).read_text(), re.S)
+        text = next(block for block in blocks if "both-ca.pem" in block)
         ca_file = str(self.machines.directory / "both-ca.pem")
         return self.machines.localize(text).replace("both-ca.pem", ca_file)
 

@@ -133,8 +133,8 @@ def test_empty_pods_wait_while_the_pod_with_the_data_is_down(pods: list[Pod]) ->
     kept.publish()
     for pod in lost:
         pod.wait_until(lambda pod=pod: "run 'etcdpy recover'" in pod.log, "the remedy")
-    manual = (ROOT / "docs/guides/kubernetes.md").read_text()
-    (arguments,) = re.findall(r"`kubectl exec -it \S+ -- etcdpy (recover [^`]+)`", manual)
+    manual = (ROOT / "docs/runbooks/recover-quorum.md").read_text()
+    (arguments,) = re.findall(r"`kubectl exec -it \S+ -- etcdpy (recover \S+ --[^`]+)`", manual)
     confirmation = f"--confirm-stopped={','.join(pod.name for pod in lost)}"
     program = ("env", f"PYTHONPATH={SOURCES}", "/usr/local/bin/etcdpy")
     done = kept.run(*program, *arguments.split(), confirmation)

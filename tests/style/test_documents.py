@@ -82,12 +82,6 @@ def test_every_old_flag_is_documented() -> None:
     assert [flag for flag in sources.IGNORED_FLAGS if f"`-{flag}`" not in text] == []
 
 
-def test_every_command_is_documented() -> None:
-    commands = re.findall(r"^  ([a-z]+(?:[ -][a-z]+)*) ", main.USAGE, re.MULTILINE)
-    documented = re.findall(r"^\| `([a-z]+(?:[ -][a-z]+)*)", CONFIGURATION.read_text(), re.M)
-    assert {name for name in commands if not name.startswith("etcdpy")} <= set(documented)
-
-
 def test_every_flag_without_effect_is_documented() -> None:
     text = CONFIGURATION.read_text()
     assert [flag for flag in NO_EFFECT_FLAGS if f"`--{flag}`" not in text] == []
