@@ -30,11 +30,11 @@ _START_FLAGS = """\
       --dial-keepalive-timeout duration         keepalive timeout for client(grpc-proxy) connections (default 20s). (default 20s)
       --discovery-srv string                    domain name to query for SRV records describing cluster endpoints
       --discovery-srv-name string               service name to query when using DNS discovery
-      --enable-pprof                            Enable runtime profiling data via HTTP server. Address is at client URL + "/debug/pprof/"
+      --enable-pprof                            No effect, because pprof only profiles Go programs.
       --endpoints strings                       comma separated etcd cluster endpoints (default [127.0.0.1:2379])
       --endpoints-auto-sync-interval duration   etcd endpoints auto sync interval (disabled by default)
       --experimental-enable-grpc-logging        log every gRPC request and response, including keys and values
-      --experimental-leasing-prefix string      leasing metadata prefix for disconnected linearized reads.
+      --experimental-leasing-prefix string      Not supported. The proxy does not start with it.
       --experimental-serializable-ordering      Ensure serializable reads have monotonically increasing store revisions across endpoints.
       --grpc-keepalive-interval duration        Frequency duration of server-to-client ping to check if a connection is alive (0 to disable). (default 2h0m0s)
       --grpc-keepalive-min-time duration        Minimum interval duration that a client should wait before pinging proxy. (default 5s)
