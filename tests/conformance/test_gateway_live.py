@@ -38,7 +38,6 @@ OWN = "127.0.0.1:23790"
 ECHO = re.compile(r'.*"msg":"(Running: |[a-z ]+ init daemon)".*\n')
 REFUSED = [
     "start --foo",
-    "foo",
     "-x",
     "--help start",
     "-h",

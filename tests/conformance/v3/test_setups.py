@@ -79,8 +79,8 @@ def test_a_password_need_not_be_utf_8(kind: Kind, tmp_path: Path) -> None:
             etcdctl(kind, endpoint, b"--user=root:p\xe5ss", "put", "a", "b")
         if kind is Kind.ETCDPY:  # etcd's etcdctl replaces such bytes when it reads them from stdin
             change = ("user", "passwd", "root", "--interactive=false")
-            etcdctl(kind, endpoint, b"--user=root:p\xe4ss", *change, stdin=b"\xff\xfe\n")
-            etcdctl(kind, endpoint, b"--user=root:\xff\xfe", "put", "a", "b")
+            etcdctl(kind, endpoint, b"--user=root:p\xe4ss", *change, stdin=b"\xff\xfd\n")
+            etcdctl(kind, endpoint, b"--user=root:\xff\xfd", "put", "a", "b")
 
 
 def test_a_key_whose_lease_is_missing_from_a_backup_is_restored(kind: Kind, tmp_path: Path) -> None:
