@@ -61,7 +61,8 @@ def test_the_user_reads_lists_and_watches_exactly_its_directories(member):
 def test_bad_input_changes_nothing(member, words, error):
     before = [as_root(member, f"{kind} list") for kind in ("user", "role")]
     code, out, err = as_root(member, f"user add {words}")
-    assert (code, out, error in err) == (1, "", True)
+    is_empty_flag = words.endswith("=")  # every command rejects that, with one exit code
+    assert (code, out, error in err) == (128 if is_empty_flag else 1, "", True)
     assert [as_root(member, f"{kind} list") for kind in ("user", "role")] == before
 
 

@@ -231,6 +231,8 @@ async def only_clients_that_resume_lose_their_watches(seed: int) -> World:
         "/etcdserverpb.Lease/LeaseKeepAlive": rpc.LeaseKeepAliveRequest(ID=A),
     }
     campaign = await leader.call("election/campaign", name="bQ==", lease=A)
+    # A watch starts at its member's revision, so the follower must have the campaign first.
+    await follower.call("election/leader", name="bQ==")
     plain = []
     resuming = []
     for streams, metadata in ((plain, ()), (resuming, GO), (resuming, [(b"hasleader", b"true")])):
