@@ -190,7 +190,8 @@ def _follow_founder(evidence: Evidence, invitation: JoinResponse) -> Decision:
     """
     responses = evidence.responses
     assert responses is not None
-    urls = [one.peer_urls[0] for one in invitation.members if one.id != invitation.member_id]
+    others = [member for member in invitation.members if member.id != invitation.member_id]
+    urls = [member.peer_urls[0] for member in others]
     if silent := select_silent({url: responses.get(url, "not asked yet") for url in urls}):
         return Wait(reasons.explain_silent_founders(silent))
     if not evidence.has_listened:
