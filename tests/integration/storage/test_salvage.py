@@ -31,10 +31,12 @@ from tests.cli.salvage.checking import (
     salvage_in_a_process,
 )
 from tests.cli.salvage.workload import cut_log_at, flip_in
+from tests.harness import cluster as clusters
 from tests.harness.cluster import Cluster
 from tests.harness.forged_log import forge_log_value
 from tests.harness.process import Kind, Member, wait_until
 from tests.integration.nemesis import INSTALLED
+from tests.integration.stalling_member import StallingMember
 from tests.integration.storage.campaign import storage_options
 from tests.integration.storage.damage import check_exit, flip, load, write_history
 from tests.integration.storage.served import DEADLINE_S
@@ -130,7 +132,10 @@ def test_the_revision_bump_exceeds_an_earlier_one_that_no_file_records(tmp_path:
         assert Contents.of_file(check_salvage(restored, expected).path).keys == {b"key": b"value"}
 
 
-def test_an_uncommitted_tail_is_kept_but_does_not_disable_authentication(tmp_path: Path) -> None:
+def test_an_uncommitted_tail_is_kept_but_does_not_disable_authentication(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(clusters, "ClusterMember", StallingMember)
     with Cluster(Kind.ETCDPY, tmp_path, 2, steady=True) as cluster:
         leader = cluster.start(DEADLINE_S).leader(DEADLINE_S)
         (follower,) = cluster.followers()
@@ -138,18 +143,25 @@ def test_an_uncommitted_tail_is_kept_but_does_not_disable_authentication(tmp_pat
         with connect(leader, "secret") as client:
             client.put("committed", "value")
             client.put("stores the commit index", "value")
-            follower.kill()
-            last = client.maintenance.status().raft_index
-            for request in (partial(client.put, "uncommitted", "value"), client.auth.disable):
-                with pytest.raises(Error):
-                    request(timeout=0.3)
-        wait_until(lambda: last_index_of(leader) >= last + 2, DEADLINE_S, "both entries")
+            # Disabling waits for the quorum first, so the follower must respond, but store nothing.
+            (follower.directory / "stalled").touch()
+            for request in (client.auth.disable, partial(client.put, "uncommitted", "value")):
+                is_logged = partial(try_to_log, request, leader, last_index_of(leader))
+                wait_until(is_logged, DEADLINE_S, "the entry")
+        follower.kill()
         leader.stop()
     outcome = salvage(leader.data_dir, tmp_path / "salvaged.db", "--assume-no-auth")
     assert "may never have been committed" in outcome.text
     assert "nothing is lost" not in outcome.text
     assert b"uncommitted" in Contents.of_file(outcome.path).keys
     assert read_auth(outcome) == (False, True)
+
+
+def try_to_log(request, leader: Member, last_index: int) -> bool:
+    """Send a request that cannot commit, and return whether the leader's log has grown."""
+    with pytest.raises(Error):
+        request(timeout=0.3)
+    return last_index_of(leader) > last_index
 
 
 def last_index_of(member: Member) -> int:
