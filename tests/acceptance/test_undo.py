@@ -97,7 +97,8 @@ def wait_for_pods(server: ApiServer, count: int) -> None:
 def test_a_deleted_namespace_returns_by_the_suggested_command(tmp_path: Path) -> None:
     with (
         Member(Kind.ETCDPY, tmp_path / "member", f"--backup-url={tmp_path}/backups") as member,
-        ApiServer(tmp_path / "api", [member.start().client_url]) as server,
+        # Kubernetes' default, or the namespace's events could expire before they are restored.
+        ApiServer(tmp_path / "api", [member.start().client_url], "--event-ttl=1h") as server,
     ):
         operator = Operator(tmp_path, {"ETCDCTL_ENDPOINTS": member.client_url})
         with server.start().controllers():
