@@ -11,7 +11,7 @@ from etcdpy.http.grpc.client_call import Status
 from tests.harness.auth_requests import FAST_HASHES, etcdctl
 from tests.harness.cluster import Cluster
 from tests.harness.deadlines import DEADLINE_S
-from tests.harness.process import Kind, Member
+from tests.harness.process import Kind, Member, wait_until
 
 pytestmark = [
     pytest.mark.filterwarnings("ignore::ResourceWarning"),
@@ -32,8 +32,15 @@ def member_without_quorum(tmp_path_factory):
             member.launch()
         for member in cluster.members:
             member.wait_for_log("ready to serve client requests", deadline_s=DEADLINE_S)
-        cluster.members[1].kill()
-        yield cluster.members[0]
+        member, other = cluster.members
+        other.kill()
+        # Until it notices, a leader reports the other member as down, and not as unreachable.
+        wait_until(
+            lambda: b"\netcd_server_has_leader 0" in member.request("GET", "/metrics").body,
+            DEADLINE_S,
+            "the loss of the leader",
+        )
+        yield member
 
 
 @pytest.fixture
