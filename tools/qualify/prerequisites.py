@@ -134,7 +134,7 @@ PREREQUISITES = (
     _conda("go-nocgo=1.26", f"{_PROGRAMS}/go", "go", ["certificates"]),
     *(
         _debian(name, f"command -v {name}")
-        for name in ("chromium", "curl", "gcc", "jq", "nginx", "npm", "openssl", "wrk")
+        for name in ("chromium", "curl", "gcc", "jq", "nginx", "npm", "openssl", "wget", "wrk")
     ),
     *(_debian(name, f"command -v {name}", ["acceptance-*"]) for name in ("caddy", "haproxy")),
     Prerequisite("micromamba", ["release"], "command -v micromamba", "see docs/start/install.md"),
