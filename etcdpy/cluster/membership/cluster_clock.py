@@ -11,7 +11,7 @@
    old one are valid again. A removed peer's reading is dropped, and a shared clock uses none.
 6. A correction of the local clock starts above `DIFFERENCE_MAX_NS`. While the time of expiry is
    corrected, the limit is half of that, so that a clock near the limit does not switch back and
-   forth. `now_ns` reuses a correction for 0.1 s, but only once a majority of the clocks is known.
+   forth. `now_ns` reuses a correction for 0.1 s, but only once most voters' clocks are known.
 """
 
 from typing import Final
@@ -78,9 +78,10 @@ class ClusterClock:
         limit_ns = DIFFERENCE_MAX_NS // 2 if self._earliest_ns else DIFFERENCE_MAX_NS
         self._earliest_ns = earliest_ns - now_ns if abs(earliest_ns - now_ns) > limit_ns else 0
         self._latest_ns = latest_ns - now_ns if abs(latest_ns - now_ns) > limit_ns else 0
-        # After a start, each pong must count at once, until a majority of clocks is known.
-        clock_count = len(self._readings) + 1  # including our own
-        knows_majority = self.is_shared or 2 * clock_count > len(self._status.conf.voters)
+        # After a start, each pong must count at once, until most voters' clocks are known.
+        voters = self._status.conf.voters
+        known = {self._transport.identity.member_id, *self._readings}
+        knows_majority = self.is_shared or 2 * len(known.intersection(voters)) > len(voters)
         self._reused_from_ns = now_ns
         self._reused_until_ns = now_ns
         if knows_majority:

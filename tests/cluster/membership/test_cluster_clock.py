@@ -170,6 +170,13 @@ def test_the_first_pong_counts_at_once():
     assert machines.ping(silent=[2], after_s=0) == (0, -45)
 
 
+@pytest.mark.parametrize(("errors", "learner"), [((-45, 0), 0), ((-45, 0, -45), 2)])
+def test_a_learners_clock_does_not_delay_a_voters_first_pong(errors, learner):
+    machines = Machines(*errors, learners=[learner], silent=[1])
+    start_error, _ = machines.ping(after_s=0)
+    assert start_error == 0
+
+
 def test_a_correction_does_not_come_and_go_at_the_limit():
     machines = Machines(0, 0, 0)
     for error, expected in [(0.75, 0.75), (1.25, 0), (0.75, 0), (0.25, 0.25), (0.75, 0.75)]:
