@@ -376,7 +376,7 @@ class Round:
         v3 = robust.history.counts()
         try:
             v3["replayed"] = robust.check(
-                m.data_dir for m in cluster.members if self._plan.is_current
+                cluster.kind, (m.data_dir for m in cluster.members if self._plan.is_current)
             )
         except AssertionError as error:
             faults.append(str(error))

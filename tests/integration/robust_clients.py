@@ -6,6 +6,7 @@ from pathlib import Path
 from threading import Thread
 
 from tests.harness.deadlines import DEADLINE_S
+from tests.harness.process import Kind
 from tests.integration.sessions import Targets
 from tests.robustness import Traffic, Workload, check, check_log, read_log
 
@@ -36,12 +37,12 @@ class RobustClients:
         self._end_requests()
         asyncio.run_coroutine_threadsafe(self.workload.finish(deadline_s), self._loop).result()
 
-    def check(self, data_dirs: Iterable[Path] = ()) -> int:
+    def check(self, kind: Kind, data_dirs: Iterable[Path] = ()) -> int:
         """Check the history and the logs of stopped members; return the revisions replayed.
 
         Raises: AssertionError.
         """
-        check(self.history)
+        check(self.history, kind)
         count = 0
         for data_dir in data_dirs:
             segments = sorted(data_dir.glob("member/log/*.segment"))

@@ -12,6 +12,7 @@ from itertools import accumulate, islice
 
 from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.pb.kv_pb2 import Event, KeyValue
+from tests.harness.process import Kind
 from tests.robustness.history import Call, History, Watch, is_progress, show
 from tests.robustness.model import Execution, Response, State
 from tests.robustness.statuses import COMPACTED, FUTURE, LEASE_GONE
@@ -21,11 +22,22 @@ FAULTS_MAX = 5
 FIRST_REVISION = 1
 
 
-def check(history: History) -> None:
-    """Raise AssertionError with the first violations in a finished history."""
+def check(history: History, kind: Kind = Kind.ETCDPY) -> None:
+    """Raise AssertionError with the first violations in a finished history of such a server."""
+    if kind is Kind.ETCD:
+        _correct_late_headers(history)
     faults = history.faults[:FAULTS_MAX] or list(islice(_Checker(history).faults(), FAULTS_MAX))
     if faults:
         raise AssertionError("\n".join(faults))
+
+
+def _correct_late_headers(history: History) -> None:
+    """etcd 3.5.30 can confirm a watch with a revision whose events it then sends. We must not."""
+    for watch in history.watches:
+        responses = [response for _, response in watch.responses]
+        if not watch.request.start_revision and len(responses) > 1 and responses[1].events:
+            header = responses[0].header
+            header.revision = min(header.revision, responses[1].events[0].kv.mod_revision - 1)
 
 
 class Timeline:

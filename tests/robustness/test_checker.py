@@ -9,6 +9,7 @@ from etcdpy.base.go.grpc_codes import Code
 from etcdpy.http.grpc.client_call import TIMED_OUT, Status
 from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.pb.kv_pb2 import Event
+from tests.harness.process import Kind
 from tests.robustness import History, check, check_log
 from tests.robustness.history import Call, Watch
 from tests.robustness.model import Execution, Request, State
@@ -299,6 +300,15 @@ def test_a_violation_is_rejected(name: str) -> None:
     scenario(script)
     with pytest.raises(AssertionError, match=explanation):
         check(script.finish())
+
+
+def test_only_etcd_may_confirm_a_watch_with_a_revision_that_it_then_sends() -> None:
+    script = Script()
+    script.watch(0, script.sent(2, 4))  # confirmed with revision 2
+    history = script.finish()
+    with pytest.raises(AssertionError, match="when it was already at"):
+        check(history)
+    check(history, Kind.ETCD)
 
 
 #: Only a strict history rejects these. The first needs nothing, because revision 3 has no event.

@@ -58,15 +58,6 @@ def has_enough(history: History) -> bool:
     return all(counts[name] >= count for name, count in WANTED.items())
 
 
-def correct_late_headers(history: History) -> None:
-    """etcd 3.5.30 can confirm a watch with a revision whose events it then sends. We must not."""
-    for watch in history.watches:
-        responses = [response for _, response in watch.responses]
-        if not watch.request.start_revision and len(responses) > 1 and responses[1].events:
-            header = responses[0].header
-            header.revision = min(header.revision, responses[1].events[0].kv.mod_revision - 1)
-
-
 # Before 3.5.21, etcd notifies a watch of revisions before its start.
 @pytest.mark.etcd_since("3.5.21")
 @pytest.mark.parametrize("kind", Kind)
@@ -77,9 +68,7 @@ def test_a_healthy_member_passes(
     with reporting_seed(seed):
         with Member(kind, tmp_path, NOTIFY) as member:
             history = asyncio.run(record(member.start().client_url, seed))
-        if kind is Kind.ETCD:
-            correct_late_headers(history)
-        check(history)
+        check(history, kind)
         record_property("tally", dict(history.counts()))
         if kind is Kind.ETCDPY:
             log = read_log(path.read_bytes() for path in sorted(member.data_dir.rglob("*.segment")))

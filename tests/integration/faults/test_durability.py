@@ -137,7 +137,7 @@ def run_rounds(member: Member, seed: str, rounds: int) -> None:
             check_history(member, writes, after.index, source)
             before = after
         v3.finish()
-    v3.check()
+    v3.check(member.kind)
     assert member.stop() < 0
     member.start()
     after = read_tree(member.client_url)

@@ -209,7 +209,7 @@ class Round:
 
     def _check_history(self, clients: RobustClients) -> None:
         try:
-            clients.check()
+            clients.check(Kind.ETCDPY)
         except AssertionError as error:
             raise RoundFailedError(str(error)) from error
         self._counts["v3 acknowledged"] = clients.acknowledged_count()
