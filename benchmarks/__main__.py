@@ -29,7 +29,7 @@ from benchmarks import (
 from benchmarks.contenders import COMPILED, RELEASE
 from benchmarks.plan import BOTH_BUILDS, REPEATED_PARTS, Plan, parse
 from benchmarks.samples import Sample, rows, table
-from benchmarks.starts import UsualMember, measure_command, measure_library, seconds_to_health
+from benchmarks.starts import UsualMember, measure_command, measure_health, measure_library
 from benchmarks.storage import runner as storage
 from benchmarks.v3 import (
     calls,
@@ -85,11 +85,7 @@ def run_calls(plan: Plan) -> Iterator[Sample]:
 def run_starts(plan: Plan) -> Iterator[Sample]:
     """More rounds than elsewhere: etcd waits for a time that it draws."""
     for kind in plan.kinds * (4 * plan.rounds):
-        with (
-            tempfile.TemporaryDirectory(dir=plan.directory) as place,
-            UsualMember(kind, Path(place)) as member,
-        ):
-            yield Sample("start of an empty member", "s to ready", kind, seconds_to_health(member))
+        yield from measure_health(kind, plan.directory)
         yield from measure_command(kind, plan.directory)
         if kind is Kind.ETCDPY and Member.sources == ROOT:  # a package is no library
             yield from measure_library()

@@ -37,9 +37,9 @@ CAUSES = (
     ),
     Cause(
         "start-up",
-        "Python imports its modules, and an empty member with its own peer URL first waits 1.2 s "
-        "for former peers.",
-        r"^start |etcdctl",
+        "Python imports its modules, and the first start of a single member with its own peer URL "
+        "waits 1.2 s for former peers.",
+        r"^(re)?start |etcdctl",
     ),
     Cause(
         "waiting for the event loop",

@@ -31,7 +31,7 @@ GROUPS = (
     Group("v2-clients", "Many v2 clients", 240, "--only v2-clients --rounds 7"),
     Group("kubernetes", "Kubernetes", 220, "--only kubernetes"),
     Group("v3", "v3 requests", 190, "--only calls --connections 64"),
-    Group("starts", "Starting", 50, "--only starts --rounds 1"),
+    Group("starts", "Starting", 65, "--only starts --rounds 1"),
     Group(
         "v2-costs", "CPU cost of v2 requests", 70, "--only units --server etcdpy --watchers 20000"
     ),

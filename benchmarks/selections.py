@@ -1,6 +1,6 @@
 """The results that each table of the published pages shows, with readable labels."""
 
-from benchmarks import curl, few_clients, production, v2_clients
+from benchmarks import curl, few_clients, production, starts, v2_clients
 from benchmarks.summary import Selection
 
 
@@ -35,6 +35,11 @@ README: Selection = {
     ("curl: GET", "req/s"): "v2 GET, a new connection each, as with curl",
     ("curl: PUT", "req/s"): "v2 PUT, a new connection each, as with curl",
     ("Kubernetes, busy, 3 members", "req/s"): "v3, the load of Kubernetes, 3 members",
+    (starts.RESTART, "s to ready"): "Restart of a member without keys",
+}
+STARTS: Selection = {
+    (starts.START, "s to ready"): "First start",
+    (starts.RESTART, "s to ready"): "Restart after `kill -9`",
 }
 FEW_CLIENTS: Selection = {
     (case.name, "req/s"): case.name.removeprefix("v2 ") for case in few_clients.CASES
@@ -55,7 +60,6 @@ V3: Selection = {
 _V2_KEYS = "50,000 keys"
 _V3_KEYS = "1,000,000 v3 keys"
 STORES: Selection = {
-    ("start of an empty member", "s to ready"): "No keys: start",
     (f"{_V2_KEYS}: restart", "s to ready"): "50,000 v2 keys: restart",
     (f"{_V2_KEYS}: memory after the load", "MiB"): "50,000 v2 keys: after loading",
     (f"{_V2_KEYS}: recursive GET", "s"): "50,000 v2 keys: read all",
@@ -81,6 +85,7 @@ SELECTIONS: dict[str, Selection] = {
     "v2_clients": {(str(case), "req/s"): case.name for case in v2_clients.CASES},
     "kubernetes": KUBERNETES,
     "v3": V3,
+    "starts": STARTS,
     "stores": STORES,
     "embedded": EMBEDDED,
 }

@@ -1,4 +1,4 @@
-"""Members as users start them, and what the start of an empty one costs."""
+"""Members as users start them, and what the start and restart of an empty one cost."""
 
 import contextlib
 import socket
@@ -14,6 +14,8 @@ from tests.harness.client import NotSentError
 from tests.harness.process import READY_DEADLINE_S, ROOT, Kind, Member, ServerError
 
 LOOK_S = 0.005
+START = "start of an empty member"
+RESTART = "restart of an empty member"
 
 
 class UsualMember(Member):
@@ -37,6 +39,20 @@ def seconds_to_health(member: Member) -> float:
                 return time.perf_counter() - began_s
         time.sleep(LOOK_S)
     raise ServerError(f"not healthy\n{member.log_tail()}")
+
+
+def measure_health(kind: Kind, directory: Path | None) -> Iterator[Sample]:
+    """Yield the time until a new member is healthy, and the same after `kill -9`.
+
+    Only etcdpy's first start includes its wait for former peers (`admission.LISTEN_MS`).
+    """
+    with (
+        tempfile.TemporaryDirectory(dir=directory) as place,
+        UsualMember(kind, Path(place)) as member,
+    ):
+        yield Sample(START, "s to ready", kind, seconds_to_health(member))
+        member.kill()
+        yield Sample(RESTART, "s to ready", kind, seconds_to_health(member))
 
 
 class NotifyingMember(UsualMember):
@@ -66,7 +82,7 @@ def measure_command(kind: Kind, directory: Path | None) -> Iterator[Sample]:
                 cpu_ns = sum(int(thread.read_text().split()[0]) for thread in threads)
             finally:
                 process.kill()
-    yield Sample("start of an empty member", "cpu ms", kind, cpu_ns / 1e6)
+    yield Sample(START, "cpu ms", kind, cpu_ns / 1e6)
 
 
 def measure_library() -> Iterator[Sample]:

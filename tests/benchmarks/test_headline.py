@@ -14,7 +14,7 @@ from benchmarks.v3 import kubernetes
 from benchmarks.v3.caller import call
 from benchmarks.v3.mutual_tls import Certificates
 from etcdpy.pb.requests import PutRequest
-from tests.benchmarks.sample_run import PURE, run_of
+from tests.benchmarks.sample_run import PURE, row, run_of
 from tests.harness import go
 from tests.harness.process import Kind, ServerError
 
@@ -55,8 +55,9 @@ def test_the_report_fills_the_headline_blocks(name: str) -> None:
     assert " | 3,000 (**3.0×**) | 900 (**0.9×**) | 1,000 |" in filled
 
 
-def test_the_stored_runs_have_every_row_of_the_readme() -> None:
-    _, _, *lines = report.BLOCKS["readme"](report.stored()).splitlines()
+def test_the_readme_shows_each_of_its_rows() -> None:
+    run = run_of(*(row(case, unit, 2, 1) for case, unit in README))
+    _, _, *lines = report.BLOCKS["readme"]({"curl": run}).splitlines()
     assert [line.split("|")[1].strip() for line in lines] == [*README.values()]
 
 

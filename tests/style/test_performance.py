@@ -20,6 +20,8 @@ def test_the_stored_runs_have_every_group_and_every_summary_row() -> None:
     names = [group.name for group in GROUPS]
     # The figures are measured for a release, so a group that is newer may still lack its run.
     assert list(runs) == (names[: len(runs)] if ".dev" in __version__ else names)
+    if ".dev" in __version__ and runs[names[0]].machine["version"] != __version__:
+        return  # a row may be newer too
     measured = {(row.case, row.unit) for run in runs.values() for row in run.rows}
     assert [key for keys in SELECTIONS.values() for key in keys if key not in measured] == []
 
