@@ -52,6 +52,7 @@ home "forms a cluster" ok "rm -r prod; PYTHONPATH=$(previous) python -P -m etcdp
 home "with a user" '"value":"up"' "$(block '3. Add a user for your application' 1 $page); cp prod/ca.pem client-ca.pem"
 start_client
 
+home "nothing needs doing first" "needs no attention"$'\n'checked "$(guide 'Does anything need doing first?')"
 home "the preparation" "Snapshot saved" "$(guide '1. Prepare'; guide '1. Prepare' 3 | sed 's|^~[^ ]*/||')"
 before=$(on 1 "$pid")
 home "the package is installed" "Setting up $package" "$(guide '2. Install the new release beside the old one')"

@@ -87,7 +87,10 @@ _REASONS = {
         "docs/start/install.md": ("--no-deps",),
         "docs/guides/upgrade.md": ("ETCDPY_COMPILE",),
     },
-    "tests/cli/init/test_run.py runs it": {"docs/start/production-cluster.md": ("init trial",)},
+    "tests/cli/init/test_run.py runs it": {
+        "docs/start/production-cluster.md": ("init trial",),
+        "docs/guides/upgrade.md": ("TO DO",),
+    },
     "tests/acceptance/test_v2_migration.py runs it": {
         "docs/guides/migrate.md": (
             *("--no-start", "pause --wait", "quorum=true", "import /var/lib/etcd/default"),

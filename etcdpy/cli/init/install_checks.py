@@ -63,11 +63,12 @@ def check_settings(
     Raises: ConfigError if they become invalid. If the member `is_held`, it does not start yet and
     its settings can still be corrected, so that is only a warning.
     """
+    place = f"{folder / SETTINGS.name} or {SETTINGS}"
+    # A problem that the accepted settings have too is only a warning.
+    accepted = new if is_held else old
+    warnings = validate(new, place, [accepted])
     if new != old:
-        place = f"{folder / SETTINGS.name} or {SETTINGS}"
-        # A problem that the accepted settings have too is only a warning.
-        accepted = new if is_held else old
-        yield from validate(new, place, [accepted])
+        yield from warnings
     if names := ", ".join(name for name in ACCESS if old.get(name) and not new.get(name)):
         yield f"the settings no longer have {names}. That changes who may connect."
     if names := ", ".join(_list_lost_names(folder)):

@@ -17,6 +17,7 @@ from etcdpy.cli.init import templates
 from etcdpy.cli.init.service import PROFILE
 from tests.cli.init.commands import ISOLATED, init
 from tests.harness.patient_etcdctl import PATIENT_VARIABLES
+from tests.harness.releases import PREVIOUS, unpack_release
 from tests.style.blocks import get_block
 from tests.style.console_blocks import examples
 from tests.style.files import ROOT
@@ -101,6 +102,36 @@ def test_the_user_of_the_manual_can_run_the_election_and_the_lock_of_the_curl_gu
     expected += "holds /elections/scheduler\nholds /locks/report\n"
     index = re.compile(r'"index":\d+')
     assert index.sub("", Path("printed").read_text()) == index.sub("", expected)
+
+
+def test_the_upgrade_guides_first_block_names_what_the_previous_release_needs():
+    block = get_block("docs/guides/upgrade.md", "TO DO").text
+    block = block.replace(" 10.0.1.11 10.0.1.12", "").replace("10.0.1.10", "127.0.0.1")
+    block = block.replace("--check", "--check --accept=disk")  # the disk here may be nearly full
+    output = shell(f"""
+        export PYTHONPATH={unpack_release(PREVIOUS)}
+        etcdpy init prod 127.0.0.1 >&2
+        etcdpy run prod/127.0.0.1 &
+        curl -K prod/root.curl -fs --retry 200 --retry-delay 1 --retry-all-errors \\
+            https://127.0.0.1:2379/readyz
+        sed "s|/etc/etcdpy|$PWD/prod/127.0.0.1|g" prod/127.0.0.1/etcdpy.sh >profile.sh
+        ssh() {{ bash -c "${{2/\\/etc\\/profile.d\\/etcdpy.sh/./profile.sh}}"; }}
+        . prod/root.sh
+        etcdctl user add app:secret
+        set +e
+        {block}
+        gateway() {{ curl --cacert prod/ca.pem -s "https://127.0.0.1:2379/v3/auth/$1" "${{@:2}}"; }}
+        login=$(printf '{{"name":"root","password":"%s"}}' "$(cat prod/root-password)")
+        token=$(gateway authenticate -d "$login" | sed 's/.*"token":"//; s/"}}//')
+        gateway user/add -H "Authorization: $token" -d '{{"name":"no one","password":""}}'
+        echo outdated >prod/127.0.0.1/root-password
+        {block}
+    """)
+    healthy, needy, _ = output.split("checked\n")
+    assert "needs no attention" in healthy
+    assert "TO DO" not in healthy
+    assert "TO DO: update root's password file on 127.0.0.1\n" in needy
+    assert re.findall("TO DO: give (.*) a password", needy) == ["no one"]
 
 
 def test_the_line_for_cron_prints_only_problems(tmp_path):
