@@ -2,7 +2,9 @@
 
 from collections.abc import Iterable
 
+#: The backslash comes first, because the other escapes contain one.
 _ESCAPES = {
+    "\\": "\\\\",
     "\a": "\\a",
     "\b": "\\b",
     "\f": "\\f",
@@ -10,14 +12,17 @@ _ESCAPES = {
     "\r": "\\r",
     "\t": "\\t",
     "\v": "\\v",
-    "\\": "\\\\",
     '"': '\\"',
 }
 
 
 def go_quote(text: str) -> str:
     """Return `text` quoted. Invalid UTF-8 bytes are expected as `surrogateescape` characters."""
-    return '"' + "".join(map(_escaped, text)) + '"'
+    if '"' in text or "\\" in text or not text.isprintable():
+        for char, escape in _ESCAPES.items():
+            text = text.replace(char, escape)
+        text = escape_unprintable(text)
+    return f'"{text}"'
 
 
 def go_quote_bytes(text: bytes) -> bytes:
@@ -47,7 +52,8 @@ def escape_unprintable(text: str, kept: str = "") -> str:
     r"""Replace unprintable characters with escapes such as `\x1b`, except for those in `kept`."""
     if text.isprintable():
         return text
-    return "".join([c if c.isprintable() or c in kept else _escaped(c) for c in text])
+    table = {ord(c): c if c.isprintable() or c in kept else _escaped(c) for c in set(text)}
+    return text.translate(table)
 
 
 def _escaped(char: str) -> str:

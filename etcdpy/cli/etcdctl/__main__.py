@@ -50,6 +50,7 @@ def _run(load: Callable[[], Callable[[], int]]) -> NoReturn:
         sys.stdout = os.fdopen(sys.stdout.fileno(), "w", closefd=False)
     gc.disable()  # imports create no garbage worth collecting
     program = load()
+    gc.freeze()  # or the first collections would scan all modules
     gc.enable()
     code = 1
     try:

@@ -10,7 +10,7 @@ import math
 import time
 from collections.abc import Iterator, Mapping
 from functools import lru_cache
-from json.encoder import encode_basestring, encode_basestring_ascii
+from json.encoder import JSONEncoder, encode_basestring, encode_basestring_ascii
 from typing import Any, Final
 
 from etcdpy.base.go.durations import NS_PER_S
@@ -74,19 +74,27 @@ def _escape(text: bytes) -> bytes:
     if text.isascii() and _DELETE not in text:
         literal = encode_basestring_ascii(text.decode()).encode()
     else:
-        chars = encode_basestring(text.decode("utf-8", "surrogateescape"))
-        chars = chars.replace("\u2028", "\\u2028").replace("\u2029", "\\u2029")
-        try:
-            literal = chars.encode()
-        except UnicodeEncodeError:
-            # Each invalid byte is now a surrogate, which "replace" encodes as a question mark. Real
-            # ones are kept apart as NULs, which have all been escaped.
-            literal = chars.replace("?", "\0").encode("utf-8", "replace")
-            literal = literal.replace(b"?", b"\\ufffd").replace(b"\0", b"?")
+        literal = _encode_unicode(encode_basestring(text.decode("utf-8", "surrogateescape")))
+    return _escape_html(literal)[1:-1]
+
+
+def _encode_unicode(chars: str) -> bytes:
+    """Encode Python's JSON as UTF-8, with Go's escapes for line separators and invalid bytes."""
+    chars = chars.replace("\u2028", "\\u2028").replace("\u2029", "\\u2029")
+    try:
+        return chars.encode()
+    except UnicodeEncodeError:
+        # Each invalid byte is a surrogate, which "replace" encodes as a question mark. Real ones
+        # are kept apart as NULs, which have all been escaped.
+        text = chars.replace("?", "\0").encode("utf-8", "replace")
+        return text.replace(b"?", b"\\ufffd").replace(b"\0", b"?")
+
+
+def _escape_html(text: bytes) -> bytes:
     if _AMPERSAND in text or _LESS in text or _GREATER in text:
-        literal = literal.replace(b"&", b"\\u0026").replace(b"<", b"\\u003c")
-        literal = literal.replace(b">", b"\\u003e")
-    return literal[1:-1]
+        text = text.replace(b"&", b"\\u0026").replace(b"<", b"\\u003c")
+        text = text.replace(b">", b"\\u003e")
+    return text
 
 
 _escape_cached: Final = lru_cache(maxsize=_CACHED_TEXTS_MAX)(_escape)
@@ -148,3 +156,9 @@ def dumps(value: Any) -> bytes:
     if isinstance(value, list | tuple):
         return b"[%b]" % b",".join(map(dumps, value))
     raise TypeError(f"cannot encode {type(value).__name__} as JSON")
+
+
+def dumps_without_floats(value: Any) -> bytes:
+    """Return what `dumps` does, several times as fast. Floats would have Python's format."""
+    encoder = JSONEncoder(ensure_ascii=False, check_circular=False, separators=(",", ":"))
+    return _escape_html(_encode_unicode(encoder.encode(value)))

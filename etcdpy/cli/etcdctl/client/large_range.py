@@ -12,9 +12,10 @@ from etcdpy.pb.messages.kv import KeyValue, RangeResponse, ResponseHeader
 
 
 class LargeRangeResponse(RangeResponse):
-    """A Range response whose pairs have all fields of `KeyValue` but cannot be printed as JSON."""
+    """A Range response whose pairs have all fields of `KeyValue`, but are no `Message` objects."""
 
     size_bytes = 0
+    decoded: rpc_pb2.RangeResponse
 
     @classmethod
     def read(cls, data: bytes) -> Self:
@@ -26,4 +27,9 @@ class LargeRangeResponse(RangeResponse):
             more=response.more,
             count=response.count,
             size_bytes=len(data),
+            decoded=response,
         )
+
+    def encode(self) -> bytes:
+        """Return the encoded response."""
+        return self.decoded.SerializeToString()

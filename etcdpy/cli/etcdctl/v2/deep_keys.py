@@ -48,17 +48,14 @@ class ListingBuffer(BytesIO):
         for piece in pieces:
             self.write(piece)
             text = tail + piece
-            if levels + text.count(_CHILDREN_START) > _SHALLOW_LEVELS_MAX:
+            opened_count = text.count(_CHILDREN_START)
+            if levels + opened_count > _SHALLOW_LEVELS_MAX:
                 sys.setrecursionlimit(max(sys.getrecursionlimit(), _RECURSION_LIMIT))
-            levels += _count_opened(text) - _count_opened(tail)
+            levels += opened_count - text.count(_CHILDREN_END)
+            levels -= tail.count(_CHILDREN_START) - tail.count(_CHILDREN_END)  # counted before
             if levels > LISTED_LEVELS_MAX:
                 raise _too_deep_error(self.getvalue())
             tail = text[-len(_CHILDREN_START) :]
-
-
-def _count_opened(text: bytes) -> int:
-    """Return how many more directories begin than end in a part of a listing."""
-    return text.count(_CHILDREN_START) - text.count(_CHILDREN_END)
 
 
 def _too_deep_error(body: bytes) -> CtlError:

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from etcdpy.base.go.gojson.writer import dumps, format_time, quote
+from etcdpy.base.go.gojson.writer import dumps, dumps_without_floats, format_time, quote
 
 
 @pytest.mark.parametrize(
@@ -124,3 +124,9 @@ def test_encoding_many_values_retains_little_memory() -> None:
     finally:
         tracemalloc.stop()
     assert retained_bytes < 3 * 2**20
+
+
+def test_both_encoders_agree_on_values_without_floats() -> None:
+    text = bytes(range(256)).decode("utf-8", "surrogateescape") + "é世\u2028\u2029\U0001f600"
+    value = {"a<": [text, "", None, True, False, -(2**63)], "b": {"c": [], "d": {}}}
+    assert dumps_without_floats(value) == dumps(value)

@@ -96,9 +96,10 @@ def _responses(invocation: Invocation, request: RangeRequest) -> Iterable[RangeR
 
         parts: Iterable[RangeResponse] = range_stream.parts(invocation, request)
         return [range_stream.merge(parts)] if needs_single_response else parts
+    is_for_json = format_name in ("jsonl", "text-json")
     if needs_single_response or not _is_by_key(request):
-        return [fetch_range(invocation.client, request)]
-    return pages(invocation.client, request, is_for_json=format_name == "jsonl")
+        return [fetch_range(invocation.client, request, 0 if is_for_json else None)]
+    return pages(invocation.client, request, is_for_json=is_for_json)
 
 
 def _is_by_key(request: RangeRequest) -> bool:
