@@ -14,6 +14,7 @@ from unittest import mock
 
 from benchmarks import (
     bursts,
+    commands,
     curl,
     failover,
     few_clients,
@@ -132,6 +133,7 @@ RUN: dict[str, Callable[[Plan], Iterator[Sample]]] = {
     "production": production.measure,
     "reads": read_modes.measure,
     "bursts": bursts.measure,
+    "commands": commands.measure,
     "calls": run_calls,
     "failover": run_failover,
     "starts": run_starts,

@@ -14,10 +14,10 @@ BOTH_BUILDS = ("curl", "few-clients", "v2-clients", "kubernetes", "million", "pr
 #: These parts cannot alternate between builds, so they run a second time for a compiled one.
 REPEATED_PARTS = ("calls", "failover", "starts", "units", "versions")
 PARTS = BOTH_BUILDS + REPEATED_PARTS
-#: These parts look inside a pure Python member, so they run only if `--only` names them.
-OWN_PARTS = ("bursts",)
+#: These parts measure only pure Python, and run only if `--only` names them.
+OWN_PARTS = ("bursts", "commands")
 #: The parts that accept `--release` and `--case`.
-RELEASE_PARTS = (*BOTH_BUILDS, "failover", "bursts")
+RELEASE_PARTS = (*BOTH_BUILDS, "failover", *OWN_PARTS)
 #: The part `storage` needs gigabytes of disk space, so it runs only if `--storage` names a case.
 STORAGE_CASES = ("old-versions", "restore", "ten-million")
 QUICK_SCALE = 0.01
