@@ -4,14 +4,13 @@ import re
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
+from etcdpy.base.lock_keys import is_lock_key
 from etcdpy.tree import event as events
 from etcdpy.tree.node import walk_paths
 from etcdpy.tree.paths import KEYS_ROOT, below
 from etcdpy.tree.tree import Tree
 
 _IN_ORDER: Final = re.compile(rb"/\d{20}/?\Z")
-#: A smaller lease ID, which a client has chosen, may equal a key's name by chance.
-_UNLIKELY_NAME_MIN: Final = 1 << 16
 
 
 class Version(NamedTuple):
@@ -73,13 +72,6 @@ class Touch(NamedTuple):
             return False
         is_renewal = api == "v2" and 0 < old.limit < new.limit
         return old.digest != new.digest or (old.limit != new.limit and not is_renewal)
-
-
-def is_lock_key(key: bytes, lease: int, *, is_empty: bool) -> bool:
-    """Return whether a v3 key is that of a lock or an election. `is_empty` describes its value."""
-    if not lease or not key.endswith(b"/%x" % lease):
-        return False
-    return is_empty or lease >= _UNLIKELY_NAME_MIN
 
 
 def directory_of(key: bytes) -> bytes:

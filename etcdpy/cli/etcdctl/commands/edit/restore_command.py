@@ -5,6 +5,7 @@ import sys
 from collections.abc import Iterator
 from contextlib import suppress
 
+from etcdpy.base.lock_keys import is_lock_key
 from etcdpy.cli.etcdctl.client.connection import Client
 from etcdpy.cli.etcdctl.client.pages import fetch_range
 from etcdpy.cli.etcdctl.commands.edit.changes import Change, ChangeCounts, apply_changes
@@ -18,7 +19,6 @@ from etcdpy.pb.messages.kv import KeyValue
 from etcdpy.pb.requests import RangeRequest
 from etcdpy.pb.terminating import is_terminating
 from etcdpy.server.restore.continuous.undoing import Doubt
-from etcdpy.server.restore.continuous.versions import is_lock_key
 
 
 def restore(invocation: Invocation) -> None:

@@ -7,6 +7,7 @@ deleted, and a repeated run finds the keys of an interrupted one unchanged.
 
 from collections.abc import Iterable, Iterator
 
+from etcdpy.base.lock_keys import is_lock_key
 from etcdpy.cli.etcdctl.client.connection import Client
 from etcdpy.cli.etcdctl.commands.edit.changes import (
     BatchLimits,
@@ -26,7 +27,6 @@ from etcdpy.pb.messages.kv import KeyValue
 from etcdpy.pb.terminating import is_terminating
 from etcdpy.server.restore.continuous.extracting import Found, V3Key, open_v3
 from etcdpy.server.restore.continuous.undoing import Doubt
-from etcdpy.server.restore.continuous.versions import is_lock_key
 
 
 def restore_from(invocation: Invocation, name: bytes) -> None:
