@@ -1,6 +1,7 @@
 """An nginx reverse proxy in front of a member."""
 
 import shutil
+import signal
 import socket
 import subprocess
 from collections.abc import Iterator
@@ -31,16 +32,23 @@ def _is_listening(port: int) -> bool:
 
 
 @contextmanager
-def running_nginx(directory: Path, server: str, port: int) -> Iterator[None]:
-    """Run nginx with a `server` block that listens on `port`, or skip the test without nginx."""
+def running_nginx(
+    directory: Path, server: str, port: int, *, can_reload: bool = False
+) -> Iterator[subprocess.Popen[bytes]]:
+    """Run nginx with a `server` block that listens on `port`, or skip the test without nginx.
+
+    With `can_reload`, the process is a master, which replaces its worker on SIGHUP.
+    """
     program = shutil.which("nginx") or shutil.which("nginx", path="/usr/sbin")
     if program is None:
         pytest.skip("needs nginx: apt-get install nginx")
     path = directory / "nginx.conf"
-    path.write_text(NGINX.format(directory=directory, server=server))
+    text = NGINX.format(directory=directory, server=server)
+    path.write_text(text.replace("master_process off;", "") if can_reload else text)
     with subprocess.Popen([program, "-e", "stderr", "-c", path]) as process:
         try:
             wait_until(lambda: _is_listening(port), DEADLINE_S, "nginx listens")
-            yield
+            yield process
         finally:
-            process.kill()
+            # A master that is killed leaves its workers running.
+            process.send_signal(signal.SIGTERM if can_reload else signal.SIGKILL)

@@ -35,7 +35,6 @@ OWNED = {
     "cli/etcdctl/commands/healing/status.py": (1, "`map` raises the error of each probe"),
     "cli/etcdctl/commands/top/live.py": (1, "`_accept` reads the result of each fetch"),
     "cli/etcdctl/v2/importing.py": (1, "`import_snapshot` reads the result of each writer"),
-    "cli/etcdctl/v2/tree_changes.py": (1, "the caller of `_write_concurrently` reads each outcome"),
     "cli/init/permission.py": (1, "`map` raises the error of each probe"),
     "server/embedded/control.py": (1, "`finish` passes it to the calling thread"),
     "server/embedded/instance.py": (7, "the instance's thread records it as the member's error"),

@@ -14,7 +14,6 @@ from typing import IO, Any, Final, NamedTuple
 from etcdpy.cli.common.http1 import (
     HttpError,
     HttpRequest,
-    KeepAlive,
     Limits,
     Response,
     Server,
@@ -78,7 +77,6 @@ class V2Client:
         """
         self.endpoints = list(endpoints)
         self.login = login
-        self.keep_alive: KeepAlive | None = None
         self._locate = locate
         self._rounds = rounds
         self._redirects_max = redirects_max
@@ -124,7 +122,7 @@ class V2Client:
         for _ in range(self._redirects_max + 1):
             if self._trace is not None:
                 self._trace(base + request.target, request)
-            response = send_request(self._locate(base), request, limits, file, self.keep_alive)
+            response = send_request(self._locate(base), request, limits, file)
             location = response.headers.get("location")
             if not self._redirects_max or response.status // 100 != 3 or not location:
                 return response

@@ -23,6 +23,17 @@ def test_the_response_decides_whether_the_connection_is_kept(head, is_kept, monk
     ours, theirs = socket.socketpair()
     with ours, theirs:
         keep_alive.put(server, ours)
+        sent = http1.SentRequest(server, http1.HttpRequest("GET", "/"), http1.Limits(), keep_alive)
         theirs.sendall(head + b"\r\nContent-Length: 0\r\n\r\n")
-        http1.send_request(server, http1.HttpRequest("GET", "/"), http1.Limits(), None, keep_alive)
+        sent.receive()
         assert (keep_alive.take(server) is ours) == is_kept
+
+
+def test_a_connection_that_the_server_has_closed_is_not_used(monkeypatch):
+    monkeypatch.setattr(http1, "_IDLE_S_MAX", DEADLINE_S)
+    server = http1.Server("a", 1, None, "a")
+    keep_alive = http1.KeepAlive()
+    ours, theirs = socket.socketpair()
+    keep_alive.put(server, ours)
+    theirs.close()
+    assert keep_alive.take(server) is None

@@ -5,6 +5,7 @@
     flags          flag parsing, with the syntax of Go's `flag` package
     invocation     the handler's context: arguments, flags and client
     client         the v2 client, with the timeouts and messages of etcd's etcdctl
+    batches        reads and writes many keys, several at a time
     tree_changes   reads a tree, compares it with a document, and writes the changes
     ancestors      finds the directories above many nodes, visiting each once
     keys, watch, members, users, importing, restoring, trees, help   the handlers

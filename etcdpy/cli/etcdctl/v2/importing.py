@@ -10,7 +10,6 @@ import math
 import time
 from base64 import b64decode
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime
 from pathlib import Path
 from threading import Event
@@ -29,7 +28,7 @@ from etcdpy.cli.etcdctl.v2.keys import encode_form, request_keys, target_of
 _TTL_S_MIN: Final = 300
 _NO_EXPIRY: Final = "0001-01-01T00:00:00Z"
 _CHECKSUM_DIGITS: Final = 8
-#: Each writer is a thread with a connection; a larger `-c` would only exhaust descriptors.
+#: Each writer has a connection, so a larger `-c` would only exhaust descriptors.
 _WRITERS_MAX: Final = 100
 
 Node = dict[str, Any]
@@ -59,12 +58,13 @@ def import_keys(invocation: Invocation) -> None:
     else:
         from etcdpy.cli.etcdctl.v2 import trees
 
-        # More writers can exceed a rate limit, or the connection limit of a proxy.
-        trees.import_file(invocation, writer_count if "c" in given else 1)
+        trees.import_file(invocation, writer_count if "c" in given else None)
 
 
 def _import_snapshot(invocation: Invocation, writer_count: int) -> None:
     """Import all keys. `--without-other-hidden-keys` leaves out some."""
+    from concurrent.futures import ThreadPoolExecutor  # it imports `logging`
+
     name = invocation.options.text("snap")
     if not name:
         raise CtlError("no snapshot file provided (use --snap)")

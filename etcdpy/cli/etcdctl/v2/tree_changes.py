@@ -6,39 +6,30 @@ modified index. `version` is `LOSSY` if the server could not return the exact va
 """
 
 import os
-import re
 import sys
 import time
-from collections import deque
 from collections.abc import Iterable, Iterator
-from concurrent.futures import Future, ThreadPoolExecutor
-from itertools import cycle
+from itertools import groupby
 from typing import Final, NamedTuple
 
 from etcdpy.base.progress import Progress
+from etcdpy.cli.common.http1 import Response
 from etcdpy.cli.common.v2_client import parse_json
 from etcdpy.cli.etcdctl.commands.edit.changes import Change, ChangeCounts, ConflictError
 from etcdpy.cli.etcdctl.errors import CtlError
 from etcdpy.cli.etcdctl.output.terminal import printable
 from etcdpy.cli.etcdctl.v2.ancestors import Subtrees, directories_above
+from etcdpy.cli.etcdctl.v2.batches import CONFLICTS, NOT_FOUND, Batches, Outcome
 from etcdpy.cli.etcdctl.v2.client import Client, RequestError, V2Request
-from etcdpy.cli.etcdctl.v2.keys import Node, request_keys, target_of
-from etcdpy.cli.etcdctl.v2.values import find_exact_value, put_once
+from etcdpy.cli.etcdctl.v2.keys import Node, result_of, target_of
+from etcdpy.cli.etcdctl.v2.values import Write, find_exact_value
 from etcdpy.pb.messages.kv import KeyValue
 
-#: The error codes with which the messages of `request_keys` begin.
-NOT_FOUND: Final = "100:"
-NOT_A_DIRECTORY: Final = "104:"
-CONFLICTS: Final = (NOT_FOUND, "101:", "102:", NOT_A_DIRECTORY, "105:")
 _NOT_EMPTY: Final = "108:"
 LOSSY: Final = -1
-#: The name that a POST gives to a node, and the directory before it.
-_IN_ORDER: Final = re.compile(rb"(.*/)\d{20}/?", re.DOTALL)
 
 #: The nodes of a tree, by name. The root is never among them.
 Nodes = dict[bytes, KeyValue]
-#: A change, and whether it was made.
-_Started = tuple[Change, Future[bool]]
 
 
 class Listing(NamedTuple):
@@ -56,6 +47,13 @@ class Plan(NamedTuple):
     unwritten_count: int  # wanted nodes that are left out
     unpruned_count: int  # permanent hidden keys that are not wanted
     expiring_count: int  # nodes that are not wanted, but stay because they have a TTL
+
+
+class _NotEmptyError(CtlError):
+    """A directory cannot be removed."""
+
+    def __init__(self, name: bytes) -> None:
+        super().__init__(f"{printable(name)} was not removed, because it has hidden or new keys")
 
 
 def is_directory(name: bytes) -> bool:
@@ -77,7 +75,7 @@ def read_tree(client: Client, path: bytes, *, wants_hidden: bool = False) -> Lis
     """Return the listing of a path, or None if it is missing. Raises: RequestError."""
     query = {"quorum": "true", "recursive": "true", "hidden": "true" if wants_hidden else ""}
     # A permission for `/app/*` covers `/app/` but not `/app`.
-    result = _find(client, path + b"/", query)
+    result = _find(client.send(V2Request("GET", target_of(os.fsdecode(path + b"/"), query))))
     if result is None:
         return None
     nodes = Nodes()
@@ -90,16 +88,21 @@ def read_tree(client: Client, path: bytes, *, wants_hidden: bool = False) -> Lis
     return Listing(nodes, int(result["index"]), result.get("hidden") is True)
 
 
-def _find_node(client: Client, name: bytes) -> KeyValue | None:
-    result = _find(client, name, {"quorum": "true"})
-    return None if result is None else _node_of(client, result["node"])
+def _find_nodes(batches: Batches, names: list[bytes]) -> Nodes:
+    """Return the nodes that exist, by the name that was asked for. Raises: RequestError."""
+    results = dict[bytes, Node]()
+    for batch in batches.split(names):
+        responses = batches.read([os.fsdecode(name) for name in batch])
+        for name, response in zip(batch, responses, strict=True):
+            if result := _find(response):
+                result["node"].pop("nodes", None)  # a directory's listing would only take memory
+                results[name] = result["node"]
+    return {name: _node_of(batches.client, fields) for name, fields in results.items()}
 
 
-def _find(client: Client, name: bytes, query: dict[str, str]) -> Node | None:
+def _find(response: Response) -> Node | None:
     try:
-        return request_keys(
-            client, V2Request("GET", target_of(os.fsdecode(name), query)), parse_json
-        )
+        return result_of(response, parse_json)
     except RequestError as error:
         if not str(error).startswith(NOT_FOUND):
             raise
@@ -125,7 +128,7 @@ def _node_of(client: Client, fields: Node) -> KeyValue:
 
 
 def plan(
-    client: Client,
+    batches: Batches,
     prefix: bytes | None,
     wanted: Nodes,
     counts: ChangeCounts,
@@ -141,11 +144,12 @@ def plan(
 
     Raises: CtlError, RequestError.
     """
+    client = batches.client
     listing = None if prefix is None else read_tree(client, prefix, wants_hidden=checks_hidden)
     listed = listing.nodes if listing else {}
     hidden = {name for name in listed if not _is_listed(name, prefix)} if checks_hidden else set()
     visible = {name: node for name, node in listed.items() if name not in hidden}
-    current = _read_current(client, prefix, wanted, visible)
+    current = _read_current(batches, prefix, wanted, visible)
     held = _expiring(current, current) & _expiring(current, current | wanted)
     needed = directories_above(wanted) | set(wanted)
     unwanted = set(current) - needed
@@ -187,18 +191,19 @@ def _report_unpruned(hidden: set[bytes], nodes: Nodes) -> int:
     return len(keys)
 
 
-def _read_current(client: Client, prefix: bytes | None, wanted: Nodes, visible: Nodes) -> Nodes:
+def _read_current(batches: Batches, prefix: bytes | None, wanted: Nodes, visible: Nodes) -> Nodes:
     """Return the visible nodes below `prefix`, and those in `wanted` that exist elsewhere."""
     current = dict(visible)
     below_keys = Subtrees({name + b"/" for name in current if not is_directory(name)})
+    unknown = list[bytes]()
     for name in sorted(wanted):
         is_known = name in current or _other_type_of(name) in current or _is_listed(name, prefix)
-        if is_known or below_keys.find_above(name):
-            continue
-        if stored := _find_node(client, name):
-            if stored.key == _other_type_of(name):
-                raise _other_type_error(stored.key, can_prune=False)
-            current[stored.key] = stored
+        if not is_known and not below_keys.find_above(name):
+            unknown.append(name)
+    for name, stored in _find_nodes(batches, unknown).items():
+        if stored.key == _other_type_of(name):
+            raise _other_type_error(stored.key, can_prune=False)
+        current[stored.key] = stored
     return current
 
 
@@ -234,24 +239,30 @@ def _removals(names: set[bytes], current: Nodes) -> list[Change]:
     return [Change(name, None, current[name]) for name in sorted(names, reverse=True)]
 
 
-def write_changes(
-    client: Client, changes: list[Change], counts: ChangeCounts, writer_count: int
-) -> None:
+def write_changes(batches: Batches, changes: list[Change], counts: ChangeCounts) -> None:
     """Write the changes, and stop at a conflict. Raises: CtlError, RequestError."""
     for change in changes:
         if not is_text(change.key):
             raise CtlError(f"--prune cannot remove {shown(change.key)}, whose name is not UTF-8")
     progress = Progress(unit="keys", is_transient=True)
-    errors = list[BaseException]()
+    written = {change.key for change in changes if change.value is not None}
+    errors = list[Exception]()
     unremoved_count = 0
-    for change, outcome in _write_concurrently(client, changes, writer_count):
-        if error := outcome.exception():
-            errors.append(error)
-        elif outcome.result():
-            counts.count(change)
-        else:
-            unremoved_count += 1
-        progress.advance(1)
+    try:
+        for outcomes in _write_in_batches(batches, changes):
+            for change, error in outcomes:
+                if error is None:
+                    counts.count(change)
+                elif isinstance(error, _NotEmptyError) and change.key[:-1] not in written:
+                    print(error, file=sys.stderr)
+                    unremoved_count += 1
+                else:
+                    errors.append(error)
+            progress.advance(len(outcomes))
+            if errors:
+                break
+    except (CtlError, RequestError) as error:
+        errors.append(error)
     progress.end()
     if unremoved_count:
         errors.append(
@@ -266,55 +277,27 @@ def write_changes(
         raise errors[0]
 
 
-def _write_concurrently(
-    client: Client, changes: list[Change], writer_count: int
-) -> Iterator[_Started]:
-    """Yield the started changes in order, until one has failed.
-
-    The caller must wait for each outcome, because the next change uses the same client.
-    """
+def _write_in_batches(
+    batches: Batches, changes: list[Change]
+) -> Iterator[list[tuple[Change, Outcome]]]:
+    """Write a batch, yield its outcomes, and so on. Raises: CtlError, RequestError."""
     ends_s = dict[bytes, float]()
-    pending = deque[_Started]()
     timed = Subtrees({change.key for change in changes if change.lease})
-    written = {change.key for change in changes if change.value is not None}
-
-    def write(own: Client, change: Change, earlier: list[Future[bool]]) -> bool:
-        for outcome in earlier:
-            outcome.result()  # raises if the earlier change has failed
-        _check_not_expired(change.key, timed, ends_s)
-        if change.lease and is_directory(change.key):
-            ends_s[change.key] = time.monotonic() + change.lease
-        if _write(own, change):
-            return True
-        text = f"{printable(change.key)} was not removed, because it has hidden or new keys"
-        if change.key[:-1] in written:
-            raise CtlError(text)
-        print(text, file=sys.stderr)
-        return False
-
-    count = min(writer_count, len(changes))
-    with client.for_threads(count) as clients, ThreadPoolExecutor(writer_count) as pool:
-        for change, own in zip(changes, cycle(clients)):
-            if len(pending) == writer_count:
-                oldest_change, oldest_outcome = pending.popleft()
-                yield oldest_change, oldest_outcome
-                if oldest_outcome.exception():
-                    break
-            earlier = [outcome for other, outcome in pending if _must_follow(change, other)]
-            pending.append((change, pool.submit(write, own, change, earlier)))
-        yield from pending
-
-
-def _must_follow(change: Change, earlier: Change) -> bool:
-    """Return whether a change has to wait for one that precedes it in the plan."""
-    if change.value is None or earlier.value is None:
-        return True  # a removal makes room, or is only safe once all else is written
-    if is_directory(earlier.key) and change.key.startswith(earlier.key):
-        return True
-    # A consumer may take the keys of a queue in the order of their indexes or events.
-    first = _IN_ORDER.fullmatch(earlier.key)
-    second = _IN_ORDER.fullmatch(change.key)
-    return bool(first and second and first[1] == second[1])
+    # A removal makes room for a write, or is only safe once all else is written.
+    for are_removals, run in groupby(changes, lambda change: change.value is None):
+        for batch in batches.split_changes(
+            run, lambda change: (change.key, change.value), are_removals=are_removals
+        ):
+            _check_directories(batches, batch)
+            for change in batch:
+                _check_not_expired(change.key, timed, ends_s)
+                if change.lease and is_directory(change.key):
+                    ends_s[change.key] = time.monotonic() + change.lease
+            outcomes = batches.write([_write_of(change) for change in batch])
+            yield [
+                (change, _explain(change, outcome))
+                for change, outcome in zip(batch, outcomes, strict=True)
+            ]
 
 
 def shown(name: bytes) -> str:
@@ -332,30 +315,37 @@ def _check_not_expired(name: bytes, timed: Subtrees, ends_s: dict[bytes, float])
             )
 
 
-def _write(client: Client, change: Change) -> bool:
-    """Make a change, and return False if it removes a directory that is not empty."""
-    name = change.key
-    value = change.value
-    before = change.before
-    query = {"prevIndex": str(before.mod_revision)} if before else {"prevExist": "false"}
-    if is_directory(name) and before:
-        # The API has no comparison for directories, so a read has to take its place.
-        now = _find_node(client, name)
-        if now and (now.key, now.mod_revision) != (name, before.mod_revision):
+def _check_directories(batches: Batches, changes: list[Change]) -> None:
+    """Read the stored directories, for which the API has no comparison. Raises: ConflictError."""
+    indexes = {
+        change.key: change.before.mod_revision
+        for change in changes
+        if change.before and is_directory(change.key)
+    }
+    for name, now in _find_nodes(batches, list(indexes)).items():
+        if (now.key, now.mod_revision) != (name, indexes[name]):
             raise ConflictError(name)
-        query = {"prevExist": "" if value is None else "true"}
-    query["dir"] = "true" if is_directory(name) else ""
-    key = os.fsdecode(name)
-    try:
-        if value is None:
-            request_keys(client, V2Request("DELETE", target_of(key, query)))
-        else:
-            put_once(client, key, None if is_directory(name) else value, change.lease or 0, query)
-    except RequestError as error:
-        if value is None and str(error).startswith((NOT_FOUND, _NOT_EMPTY)):
-            # A missing node counts as removed, because it may have expired.
-            return str(error).startswith(NOT_FOUND)
-        if str(error).startswith(CONFLICTS):
-            raise ConflictError(name) from None
-        raise
-    return True
+
+
+def _write_of(change: Change) -> Write:
+    key = os.fsdecode(change.key)
+    before = change.before
+    is_removal = change.value is None
+    query = {"prevIndex": str(before.mod_revision)} if before else {"prevExist": "false"}
+    if not is_directory(change.key):
+        return Write(key, change.value, change.lease or 0, query, is_removal)
+    if before:
+        query = {} if is_removal else {"prevExist": "true"}
+    return Write(key, None, change.lease or 0, query | {"dir": "true"}, is_removal)
+
+
+def _explain(change: Change, outcome: Outcome) -> Outcome:
+    """Return what the response to a change means for the import."""
+    if not isinstance(outcome, RequestError):
+        return outcome
+    text = str(outcome)
+    if change.value is None and text.startswith(NOT_FOUND):
+        return None  # a missing node counts as removed, because it may have expired
+    if change.value is None and text.startswith(_NOT_EMPTY):
+        return _NotEmptyError(change.key)
+    return ConflictError(change.key) if text.startswith(CONFLICTS) else outcome

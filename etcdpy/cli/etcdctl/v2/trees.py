@@ -3,6 +3,7 @@
 import os
 import posixpath
 import sys
+from contextlib import closing
 from typing import Final, NamedTuple
 
 from etcdpy.base.http_defaults import BODY_BYTES_MAX
@@ -16,6 +17,7 @@ from etcdpy.cli.etcdctl.errors import NOT_FOUND, ArgumentsError, CtlError
 from etcdpy.cli.etcdctl.output.terminal import escape_text, printable
 from etcdpy.cli.etcdctl.output.value_diff import key_diff
 from etcdpy.cli.etcdctl.v2.ancestors import directories_above
+from etcdpy.cli.etcdctl.v2.batches import SIZE_MAX, Batches
 from etcdpy.cli.etcdctl.v2.client import Client
 from etcdpy.cli.etcdctl.v2.deep_keys import check_levels
 from etcdpy.cli.etcdctl.v2.invocation import Invocation
@@ -93,8 +95,8 @@ def _without_locks(nodes: Nodes, *, is_named: bool) -> Nodes:
     return {name: node for name, node in nodes.items() if not is_in_locks(name)}
 
 
-def import_file(invocation: Invocation, writer_count: int) -> None:
-    """Write the keys and directories in a file to the cluster."""
+def import_file(invocation: Invocation, writer_count: int | None) -> None:
+    """Write the keys and directories in a file to the cluster, `writer_count` at a time."""
     name = _argument(invocation, "import", "file", "- is stdin")
     options = invocation.options
     prefix, wanted, is_complete = _read_file(invocation, name)
@@ -103,18 +105,18 @@ def import_file(invocation: Invocation, writer_count: int) -> None:
     counts = ChangeCounts()
     if prunes and prefix is None:
         raise ArgumentsError("--prune needs a file with a prefix, which limits what is deleted")
-    client = _client(invocation)
     checks_hidden = prunes and not options.is_on("without-other-hidden-keys")
-    changes, unwritten_count, unpruned_count, expiring_count = plan(
-        client, prefix, wanted, counts, prunes=prunes, checks_hidden=checks_hidden
-    )
-    check_levels(change.key for change in changes if change.value is not None)
-    if is_dry_run:
-        list_changes(changes, counts)
-    else:
-        if prunes and not (is_complete or options.is_on("yes")):
-            confirm_prune(name, (change for change in changes if change.value is None))
-        write_changes(client, changes, counts, writer_count)
+    with closing(Batches(_client(invocation), writer_count or SIZE_MAX)) as batches:
+        changes, unwritten_count, unpruned_count, expiring_count = plan(
+            batches, prefix, wanted, counts, prunes=prunes, checks_hidden=checks_hidden
+        )
+        check_levels(change.key for change in changes if change.value is not None)
+        if is_dry_run:
+            list_changes(changes, counts)
+        else:
+            if prunes and not (is_complete or options.is_on("yes")):
+                confirm_prune(name, (change for change in changes if change.value is None))
+            write_changes(batches, changes, counts)
     print(counts.summary(is_dry_run=is_dry_run))
     if unwritten_count:
         raise CtlError(
@@ -138,10 +140,10 @@ def diff(invocation: Invocation) -> None:
     """Print what `import --prune` would change, with the values."""
     name = _argument(invocation, "diff", "file from export", "- is stdin")
     prefix, wanted, _ = _read_file(invocation, name)
-    client = _client(invocation)
     prunes = prefix is not None
     counts = ChangeCounts()
-    changes = plan(client, prefix, wanted, counts, prunes=prunes, checks_hidden=prunes).changes
+    with closing(Batches(_client(invocation))) as batches:
+        changes = plan(batches, prefix, wanted, counts, prunes=prunes, checks_hidden=prunes).changes
     reveal = invocation.options.is_on("reveal")
     for change in sorted(changes, key=lambda change: change.key):
         print(f"{change.sign} {shown(change.key)}{_ttl_note(change)}")

@@ -2,17 +2,16 @@
 
 import json
 import time
-from threading import Barrier
 from types import SimpleNamespace
 
 import pytest
 
 from etcdpy.cli.common import http1
 from etcdpy.cli.etcdctl.v2 import tree_changes, trees
+from etcdpy.cli.etcdctl.v2.client import Client
 from tests.cli.etcdctl.cluster import LEAVES_SOCKETS
 from tests.cli.etcdctl.in_process import run
 from tests.cli.etcdctl.v2.our_etcdctl import OurCtl
-from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, Member
 
 pytest_plugins = ("tests.harness.plugin",)
@@ -237,36 +236,26 @@ def test_a_directory_that_expires_meanwhile_does_not_become_permanent(ctl, monke
     assert ctl("ls", "/brief") == ""
 
 
-def test_by_default_each_write_has_the_only_connection(ctl, monkeypatch):
-    """A proxy may limit the connections of a client, and closes idle ones when it reloads."""
-    connect = http1._connect
-    sockets = []
+@pytest.mark.parametrize(("flags", "size_max"), [((), 32), (("-c=4",), 4), (("-c=1",), 1)])
+def test_keys_are_read_and_written_in_batches(ctl, monkeypatch, flags, size_max):
+    send_together = Client.send_together
+    sizes = {"GET": [], "PUT": []}
 
-    def connect_alone(*given):
-        assert all(one.fileno() == -1 for one in sockets)
-        sockets.append(connect(*given))
-        return sockets[-1]
+    def note_size(client, requests):
+        sizes[requests[0].method].append(len(requests))
+        return send_together(client, requests)
 
-    monkeypatch.setattr(http1, "_connect", connect_alone)
-    keys = {f"/alone/key{number}": "1" for number in range(20)}
-    text = json.dumps({"prefix": "/alone/", "keys": keys})
-    assert load(ctl, text).startswith("20 added")
-    assert len(sockets) > 20
-    assert "-c must be at least 1" in load(ctl, text, "-c=0", code=1)
+    monkeypatch.setattr(Client, "send_together", note_size)
+    monkeypatch.setattr(Client, "try_another_connection", lambda *_: True)
+    count = size_max * (size_max + 2) // 2 + size_max
+    keys = {f"/together{size_max}/key{number}": "1" for number in range(count)}
+    text = json.dumps({"keys": keys})  # without a prefix, each key is read by its name
+    assert load(ctl, text, *flags).startswith(f"{count} added")
+    assert (max(sizes["GET"]), max(sizes["PUT"])) == (size_max, size_max)
 
 
-def test_keys_are_written_concurrently(ctl, monkeypatch):
-    barrier = Barrier(4, timeout=DEADLINE_S)
-    put = tree_changes.put_once
-
-    def put_together(client, key, value, *rest):
-        if value is not None:
-            barrier.wait()
-        put(client, key, value, *rest)
-
-    monkeypatch.setattr(tree_changes, "put_once", put_together)
-    keys = {"/together/": ""} | {f"/together/key{number}": "1" for number in range(4)}
-    assert load(ctl, json.dumps({"keys": keys}), "-c=4").startswith("5 added")
+def test_an_import_needs_a_writer(ctl):
+    assert "-c must be at least 1" in load(ctl, '{"keys": {"/a": "1"}}', "-c=0", code=1)
 
 
 @pytest.mark.parametrize(("idle_s_max", "is_reused"), [(float("inf"), True), (0, False)])
@@ -290,6 +279,14 @@ def test_directories_and_in_order_keys_are_written_in_order(ctl):
     *timed, last = ctl.json("ls", "--recursive", "--sort", "/ordered")["node"]["nodes"]
     assert all("ttl" in node for node in timed)
     indexes = [node["createdIndex"] for node in last["nodes"]]
+    assert indexes == sorted(indexes)
+
+
+def test_the_contents_of_in_order_directories_are_written_in_order(ctl):
+    names = [f"/nested/{number:020}/{'deep/' * (number % 3)}key" for number in range(30)]
+    load(ctl, json.dumps({"prefix": "/nested/", "keys": dict.fromkeys(names, "1")}))
+    jobs = ctl.json("ls", "--sort", "/nested")["node"]["nodes"]
+    indexes = [node["createdIndex"] for node in jobs]
     assert indexes == sorted(indexes)
 
 

@@ -7,7 +7,7 @@ import pytest
 from etcdpy.base.http_defaults import BODY_BYTES_MAX
 from etcdpy.cli.etcdctl.errors import CtlError
 from etcdpy.cli.etcdctl.v2.client import Client, RequestError
-from etcdpy.cli.etcdctl.v2.values import put_once
+from etcdpy.cli.etcdctl.v2.values import Write
 from tests.cli.etcdctl.cluster import LEAVES_SOCKETS
 
 pytest_plugins = ("tests.harness.plugin",)
@@ -22,14 +22,20 @@ def client(member):
     return Client([member.client_url], None, "", 60.0, is_verbose=False)
 
 
+def create(client, key, value):
+    write = Write(key, value, 0, IF_NEW)
+    request = write.to_request()
+    write.check(request, client.send(request))
+
+
 def test_a_conflict_is_reported_and_keeps_the_value(member, client):
-    put_once(client, "/large", LARGE, 0, IF_NEW)
+    create(client, "/large", LARGE)
     with pytest.raises(RequestError, match=r"^105: Key already exists"):
-        put_once(client, "/large", LARGE + b"other", 0, IF_NEW)
+        create(client, "/large", LARGE + b"other")
     with urlopen(f"{member.client_url}/v2/raw/large") as response:
         assert response.read() == LARGE
 
 
 def test_a_value_over_the_limit_is_named(client):
     with pytest.raises(CtlError, match="the value of /huge is too large for this server"):
-        put_once(client, "/huge", b"\xff" * (BODY_BYTES_MAX + 1), 0, IF_NEW)
+        create(client, "/huge", b"\xff" * (BODY_BYTES_MAX + 1))
