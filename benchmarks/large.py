@@ -13,7 +13,7 @@ from benchmarks import wrk
 from benchmarks.memory import MIB, PeakMemory
 from benchmarks.probe import Probe, quantile
 from benchmarks.samples import Sample
-from tests.harness.process import Kind, Member, wait_until
+from tests.harness.process import Kind, Member, ServerError
 
 TOP = "/v2/keys/fill"
 DEADLINE_S = 300.0
@@ -23,6 +23,11 @@ EXPIRING_KEYS = 100_000
 TTL_S = 30
 TTL_MIN_S = 5
 CONNECTIONS = 64
+#: A single listing is too noisy, and the first also shares the CPU with the end of a restart.
+LISTING_ROUNDS = 5
+#: A fixed interval, because only etcdpy's time is rounded up to it: etcd holds a read back until
+#: all keys are gone.
+POLL_S = 0.01
 LAST_CHUNK = b"0\r\n\r\n"
 
 
@@ -55,12 +60,14 @@ class Reader:
 
 
 def measure(member: Member, keys: int, *, is_filled: bool = False) -> Iterator[Sample]:
-    """Do each operation once on a member that holds `keys` keys, which are written first."""
+    """Do each operation on a member that holds `keys` keys, which are written first."""
     if not is_filled:
         wrk.fill(member.client_url, CONNECTIONS, int(DEADLINE_S), keys)
     case = f"{keys:,} keys"
-    yield from _one(member, f"{case}: recursive GET", f"{TOP}?recursive=true")
-    yield from _one(member, f"{case}: recursive GET, sorted", f"{TOP}?recursive=true&sorted=true")
+    target = f"{TOP}?recursive=true"
+    for _ in range(LISTING_ROUNDS):
+        yield from _one(member, f"{case}: recursive GET", target)
+        yield from _one(member, f"{case}: recursive GET, sorted", f"{target}&sorted=true")
     yield from _slow_readers(member, f"{case}: {SLOW_READERS} slow readers and a recursive DELETE")
     yield from _expiry(member, min(EXPIRING_KEYS, keys))
 
@@ -96,7 +103,10 @@ def _slow_readers(member: Member, case: str) -> Iterator[Sample]:
 
 
 def _expiry(member: Member, keys: int) -> Iterator[Sample]:
-    """Have keys expire at one moment: the server is stopped until the last one is due."""
+    """Have keys expire at one moment: the server is stopped until the last one is due.
+
+    Its timer for SYNC is then overdue too, so neither server waits for the next interval.
+    """
     case = f"{keys:,} keys expire at once"
     ttl_s = max(TTL_MIN_S, TTL_S * keys // EXPIRING_KEYS)
     wrk.fill(member.client_url, CONNECTIONS, int(DEADLINE_S), keys, ttl_s)
@@ -106,15 +116,21 @@ def _expiry(member: Member, keys: int) -> Iterator[Sample]:
     member.send_signal(signal.SIGCONT)
     with Probe(member.client_url) as probe:
         began_s = time.perf_counter()
-        wait_until(lambda: _is_gone(member, keys), DEADLINE_S, "all keys are gone")
+        _wait_until_gone(member, keys)
         took_s = time.perf_counter() - began_s
     yield Sample(case, "s until all are gone", member.kind, took_s)
     yield from _felt(case, member.kind, probe)
 
 
-def _is_gone(member: Member, keys: int) -> bool:
-    last = (f"{TOP}/{number % 1000:03}/{number}" for number in (0, keys // 2, keys - 1))
-    return all(member.request("GET", path).status == 404 for path in last)
+def _wait_until_gone(member: Member, keys: int) -> None:
+    """Wait for the keys that wrk writes last. It skips key 0 at first; see lua/requests.lua."""
+    due_s = time.monotonic() + DEADLINE_S
+    with member.connect() as connection:
+        for number in (0, keys // 2, keys - 1):
+            while connection.request("GET", f"{TOP}/{number % 1000:03}/{number}").status != 404:
+                if time.monotonic() > due_s:
+                    raise ServerError(f"key {number} did not expire within {DEADLINE_S:g} s")
+                time.sleep(POLL_S)
 
 
 def _felt(case: str, kind: Kind, probe: Probe) -> Iterator[Sample]:

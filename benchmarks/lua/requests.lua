@@ -77,15 +77,18 @@ end
 local function fill(count, thread_count, form)
   local at, is_full = number, false
   local last = count + SPARE * thread_count
+  -- The same value would renew the TTL, and etcdpy spares a renewed key after an outage.
+  local changed = form:gsub("=v", "=w")
   return function()
     local key = at % count
+    local body = at < count and form or changed
     at = at + thread_count
     if at > last and not is_full then
       is_full = true
       io.stderr:write("FULL\n") -- wrk itself sleeps until its time is over: see wrk.py
       wrk.thread:stop()
     end
-    return put(filled(key), form)
+    return put(filled(key), body)
   end
 end
 
