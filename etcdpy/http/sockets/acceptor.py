@@ -33,6 +33,8 @@ from etcdpy.http.tls.contexts import HTTP2, ServerTls
 from etcdpy.http.tls.lazy import verification
 
 if TYPE_CHECKING:
+    import ssl
+
     from etcdpy.http.tls.checked import CheckedObject
     from etcdpy.http.tls.transport import TlsTransport
 
@@ -282,9 +284,9 @@ class Acceptor:
                 secured.start(self._make_cleartext(), is_cleartext=True)
                 return True
             silent_s = 0.0 if listener.accepts_cleartext else self._loop.time() - began_s
-            await self.handshakes.wait(host)
-            tls = self._tls.preferring_http1 if self.prefers_http1 else self._tls
-            await secured.shake_hands(tls.context, HANDSHAKE_TIMEOUT_S - silent_s)
+            wait_for_turn = partial(self.handshakes.wait, host)
+            timeout_s = HANDSHAKE_TIMEOUT_S - silent_s
+            await secured.shake_hands(self._get_context, wait_for_turn, timeout_s)
             names = await self._tls.verify_client(cast("CheckedObject", secured.session), host)
             if secured.is_closing() or self._is_closed:
                 secured.abort()
@@ -300,6 +302,11 @@ class Acceptor:
             raise
         secured.start(protocol)
         return True
+
+    def _get_context(self) -> ssl.SSLContext:
+        assert self._tls is not None
+        tls = self._tls.preferring_http1 if self.prefers_http1 else self._tls
+        return tls.context()
 
 
 async def _is_tls_handshake(secured: TlsTransport, listener: Listener) -> bool:

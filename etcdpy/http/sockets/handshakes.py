@@ -1,6 +1,6 @@
-"""Limits how many TLS handshakes start in one event loop iteration.
+"""Limits how many hellos of TLS clients are answered in one event loop iteration.
 
-A handshake takes milliseconds of CPU time. Thousands of clients that reconnect at once would
+An answer takes milliseconds of CPU time. Thousands of clients that reconnect at once would
 otherwise block the loop for seconds, and the followers would elect another leader.
 
 The queue is fair by address, because the certificate is not known yet.

@@ -7,13 +7,13 @@ handshake.
 Rules for changing this module: OpenSSL's buffers never hold more than about one record. Nothing is
 queued here once the protocol has started, so backpressure is that of the socket's transport.
 
-Source: RFC 8446 sections 5 and 6, RFC 5246 section 7.2.
+Source: RFC 8446 sections 4.1.3, 5 and 6, RFC 5246 section 7.2.
 """
 
 import asyncio
 import socket
 import ssl
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import Any, Final, cast
 
@@ -32,6 +32,10 @@ _INPUT_BYTES_MAX: Final = RECORD_BYTES_MAX + 512
 #: suggests that there is no common version or cipher. etcd sends bad_certificate.
 _HANDSHAKE_FAILURE: Final = bytes.fromhex("15 03 03 00 02 02 28")
 _BAD_CERTIFICATE: Final = bytes.fromhex("15 03 03 00 02 02 2a")
+#: A HelloRetryRequest looks like a ServerHello, but has this value at the place of the random one.
+_RETRY_RANDOM: Final = bytes.fromhex(
+    "cf21ad74e59a6111be1d8c021e65b891c2a211167abb8c5e079e09e2c8a8339c"
+)
 
 
 class TlsTransport(asyncio.Transport):
@@ -54,8 +58,9 @@ class TlsTransport(asyncio.Transport):
         accepted.setblocking(False)  # for `_send_alert`
         # The future on which `peek` or `shake_hands` waits.
         self._waiter: asyncio.Future[None] | None = None
-        self._is_shaking_hands = self._is_established = False
-        self._early = b""  # arrived before the handshake, or between its end and `start`
+        self._has_sent_hello = False
+        self._is_established = False
+        self._early = b""  # arrived before our hello, or between the handshake's end and `start`
         self._protocol: asyncio.Protocol | None = None  # from `start` until the connection is lost
         self._error: Exception | None = None  # why we have aborted the connection
         self._timer: asyncio.TimerHandle | None = None
@@ -70,16 +75,31 @@ class TlsTransport(asyncio.Transport):
         return self._early[:1]
 
     async def shake_hands(
-        self, get_context: Callable[[], ssl.SSLContext], timeout_s: float
+        self,
+        get_context: Callable[[], ssl.SSLContext],
+        wait_for_turn: Callable[[], Awaitable[None]],
+        timeout_s: float,
     ) -> None:
-        """Do the handshake, unless the client has left while it was queued. Raises: OSError."""
+        """Do the handshake, unless the client leaves while it is queued. Raises: OSError.
+
+        Our hello is the expensive step, so all input that may cause it waits for a turn. That time
+        does not count against the timeout.
+        """
+        await wait_for_turn()
         if not self._is_closing:
             self._context = get_context()
             self._incoming = ssl.MemoryBIO()
             self._outgoing = ssl.MemoryBIO()
             self.session = self._context.wrap_bio(self._incoming, self._outgoing, server_side=True)
-            self._is_shaking_hands = True
             self._continue_handshake(self._take_early())
+        # The client's hello may come in pieces, or again because OpenSSL wants another key share.
+        while not (self._has_sent_hello or self._is_established or self._is_closing):
+            began_s = self._loop.time()
+            await self._wait(timeout_s)
+            timeout_s -= self._loop.time() - began_s
+            await wait_for_turn()
+            if not self._is_closing:
+                self._continue_handshake(self._take_early())
         if not self._is_established:
             await self._wait(timeout_s)
 
@@ -114,7 +134,10 @@ class TlsTransport(asyncio.Transport):
             try:
                 self.session.do_handshake()
             except ssl.SSLWantReadError:
-                self._flush()
+                if reply := self._outgoing.read():
+                    self._raw.write(reply)
+                    if _RETRY_RANDOM not in reply:
+                        self._has_sent_hello = True
                 continue
             except ssl.SSLError as error:
                 alert = self._outgoing.read()
@@ -124,7 +147,6 @@ class TlsTransport(asyncio.Transport):
                 self._fail(error)
                 return
             self._early = self._incoming.read() + data[at + _INPUT_BYTES_MAX :]
-            self._is_shaking_hands = False
             self._is_established = True
             # Wake before flushing, so that a failure to send the ticket does not drop a request.
             self._wake()
@@ -154,7 +176,7 @@ class TlsTransport(asyncio.Transport):
             waiter.set_result(None)
 
     def _receive_early(self, data: bytes) -> None:
-        if self._is_shaking_hands:
+        if self._has_sent_hello and not self._is_established:
             self._continue_handshake(data)
             return
         self._early += data

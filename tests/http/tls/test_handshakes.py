@@ -8,6 +8,7 @@ import os
 import socket
 import ssl
 import struct
+import time
 
 import pytest
 
@@ -133,26 +134,103 @@ def test_stopping_closes_the_connections_that_have_not_finished_their_handshake(
     assert server.errors == []
 
 
-def test_few_handshakes_start_in_one_iteration_of_the_loop(hello, tls, monkeypatch):
-    context = tls.context()
-    started = collections.Counter()
+class Dialler:
+    """A client whose handshake advances only when the test says so."""
+
+    def __init__(self, context, sock):
+        self.sock = sock
+        self._incoming = ssl.MemoryBIO()
+        self._outgoing = ssl.MemoryBIO()
+        self.session = context.wrap_bio(self._incoming, self._outgoing, server_hostname="localhost")
+
+    def make_hello(self):
+        with pytest.raises(ssl.SSLWantReadError):
+            self.session.do_handshake()
+        return self._outgoing.read()
+
+    def make_second_hello(self):
+        """Send the first hello, and return the reply to the server's HelloRetryRequest."""
+        self.sock.sendall(self.make_hello())
+        self._incoming.write(self.sock.recv(4096))
+        return self.make_hello()
+
+
+def send_start_of_hello(dialler):
+    hello = dialler.make_hello()
+    dialler.sock.sendall(hello[:100])
+    return hello[100:]
+
+
+@pytest.fixture
+def retrying_tls(files):
+    """A server that wants a key exchange for which no client sends a key at once."""
+    for path in (files.server.cert, files.server.key):
+        os.utime(path, (1, 1))
+    tls = ServerTls(TlsSettings(str(files.server.cert), str(files.server.key)))
+    tls.context().set_ecdh_curve("secp521r1")
+    return tls
+
+
+@pytest.mark.parametrize(
+    "prepare", [Dialler.make_hello, send_start_of_hello, Dialler.make_second_hello]
+)
+def test_few_hellos_are_answered_in_one_iteration_of_the_loop(
+    files, retrying_tls, monkeypatch, prepare
+):
+    context = files.context()
+    steps = collections.Counter()
     iteration = 0
-    monkeypatch.setattr(tls, "context", lambda: started.update([iteration]) or context)
+
+    class Counted(ssl.SSLObject):
+        def do_handshake(self):
+            steps[iteration] += 1
+            super().do_handshake()
 
     def count_iterations():
         nonlocal iteration
         iteration += 1
-        if started.total() < len(clients):
+        if steps.total() < len(clients):
             asyncio.get_running_loop().call_soon(count_iterations)
 
-    with ServerThread(tls=tls) as server, contextlib.ExitStack() as stack:
+    def send_all():
+        for client, rest in zip(clients, rests, strict=True):
+            client.sendall(rest)
+        steps.clear()
+        count_iterations()
+
+    retrying_tls.context().sslobject_class = Counted
+    monkeypatch.setattr(acceptor, "HANDSHAKE_TIMEOUT_S", 10 * DEADLINE_S)
+    with ServerThread(tls=retrying_tls) as server, contextlib.ExitStack() as stack:
         address = ("127.0.0.1", server.port)
-        clients = [socket.create_connection(address, DEADLINE_S) for _ in range(100)]
-        for client in clients:
-            stack.enter_context(client)
-        server.call(lambda: ([client.sendall(hello) for client in clients], count_iterations()))
+        clients = [socket.create_connection(address, DEADLINE_S) for _ in range(30)]
+        rests = [prepare(Dialler(context, stack.enter_context(client))) for client in clients]
+        if prepare is not Dialler.make_hello:
+            wait_until(lambda: steps.total() >= len(clients), DEADLINE_S, "the start is read")
+        server.call(send_all)
         assert [client.recv(1) for client in clients] == [b"\x16"] * len(clients)
-    assert max(started.values()) == HANDSHAKES_PER_ITERATION_MAX
+    assert max(steps.values()) == HANDSHAKES_PER_ITERATION_MAX
+
+
+def test_a_client_is_served_after_a_second_hello(files, retrying_tls):
+    with ServerThread(tls=retrying_tls) as server:
+        sock = socket.create_connection(("127.0.0.1", server.port), DEADLINE_S)
+        with files.context().wrap_socket(sock, server_hostname="127.0.0.1") as wrapped:
+            wrapped.sendall(request())
+            assert read_all(wrapped).startswith(b"HTTP/1.1 ")
+
+
+def test_a_hello_that_trickles_in_times_out(hello, tls, caplog, monkeypatch):
+    monkeypatch.setattr(acceptor, "HANDSHAKE_TIMEOUT_S", 0.3)
+    caplog.set_level("DEBUG", "etcdpy.embed")
+    with (
+        ServerThread(tls=tls, accepts_cleartext=False) as server,
+        socket.create_connection(("127.0.0.1", server.port), DEADLINE_S) as sock,
+    ):
+        with pytest.raises(ConnectionError):  # noqa: PT012
+            for at in range(len(hello)):
+                sock.sendall(hello[at : at + 1])
+                time.sleep(0.1)
+        assert rejections(caplog, 1)[0][1] == "i/o timeout"
 
 
 def test_a_revoked_certificate_is_rejected_on_every_client_listener(files, tmp_path):
