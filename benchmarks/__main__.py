@@ -36,6 +36,7 @@ from benchmarks.v3 import (
     calls,
     clientv3,
     kubernetes,
+    reconnects,
     versions,
 )
 from tests.harness.cluster import Cluster
@@ -134,6 +135,7 @@ RUN: dict[str, Callable[[Plan], Iterator[Sample]]] = {
     "reads": read_modes.measure,
     "bursts": bursts.measure,
     "commands": commands.measure,
+    "reconnects": reconnects.measure,
     "calls": run_calls,
     "failover": run_failover,
     "starts": run_starts,

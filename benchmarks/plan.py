@@ -14,8 +14,10 @@ BOTH_BUILDS = ("curl", "few-clients", "v2-clients", "kubernetes", "million", "pr
 #: These parts cannot alternate between builds, so they run a second time for a compiled one.
 REPEATED_PARTS = ("calls", "failover", "starts", "units", "versions")
 PARTS = BOTH_BUILDS + REPEATED_PARTS
-#: These parts measure only pure Python, and run only if `--only` names them.
-OWN_PARTS = ("bursts", "commands")
+#: These parts have no published figure, so they run only if `--only` names them.
+OWN_PARTS = ("bursts", "commands", "reconnects")
+#: The parts that accept `--compiled`. The others measure only pure Python.
+COMPILED_PARTS = (*PARTS, "reconnects")
 #: The parts that accept `--release` and `--case`.
 RELEASE_PARTS = (*BOTH_BUILDS, "failover", *OWN_PARTS)
 #: The part `storage` needs gigabytes of disk space, so it runs only if `--storage` names a case.
@@ -97,8 +99,8 @@ def _find_compiled_problem(plan: Plan) -> str | None:
         return f"--release and --case need --only with {', '.join(RELEASE_PARTS)}"
     if plan.compiled is None:
         return None
-    if {*plan.parts} - {*PARTS}:
-        return f"--compiled needs --only with {', '.join(PARTS)}"
+    if {*plan.parts} - {*COMPILED_PARTS}:
+        return f"--compiled needs --only with {', '.join(COMPILED_PARTS)}"
     if is_compiled():
         return "--compiled adds a build to a run of pure Python, but this run is compiled"
     if not any(plan.compiled.glob("**/etcdpy/**/*.so")):
