@@ -13,6 +13,7 @@ from tests.server.v2.asking import error_of
 from tests.server.v2.member_thread import MemberThread
 
 ALL_BYTES = bytes(range(256))
+CURL = {"User-Agent": "curl/8.5.0"}
 
 
 @pytest.fixture
@@ -126,6 +127,10 @@ def test_printf_decodes_a_listing(server, shell):
         ("GET", "k?wait=true", None, None, 209),
         ("POST", "d/?prevExist=false", "x", None, 209),
         ("DELETE", "k?prevExist=false", None, None, 209),
+        ("PUT", "k?ttl=60&ttl=600", "x", CURL, 210),
+        ("DELETE", "k?dir=true&dir=false", None, CURL, 210),
+        ("PUT", "new?prevExist=false&prevValue=x", "x", CURL, 209),
+        ("PUT", "new?prevExist=false&refresh=true&ttl=60", None, CURL, 209),
         ("PUT", "k/", "x", None, 209),
         ("POST", "k", "x", None, 209),
         ("PUT", "k", "x", {"If-Match": '"4"'}, 209),

@@ -56,13 +56,14 @@ def draw_texts(seed, count):
     return ["".join(source.choices(PIECES, k=source.randrange(6))) for _ in range(count)]
 
 
-def outcome_of(form, *, is_typed, is_query=False):
+def outcome_of(form, *, is_typed, is_query=False, user_agent=""):
     """Return the value that a PUT would store, or its error."""
     if is_query:
         request = Request("PUT", b"/v2/keys/k", form.encode())
     else:
         request = Request("PUT", b"/v2/keys/k", b"", FORM_TYPE, form.encode())
     request.is_typed = is_typed
+    request.user_agent = user_agent
     try:
         return mistakes.parse_write(request).value.decode(errors="replace")
     except EtcdError as error:
@@ -79,7 +80,9 @@ def test_the_text_of_every_encoder_is_stored_exactly(encoder):
         form = layout.format(encode(text, unescaped))
         is_query = encoder.endswith("query") or source.random() < 0.3
         for is_typed in clients:
-            assert outcome_of(form, is_typed=is_typed, is_query=is_query) == text, form
+            agent = f"{encoder}/1"
+            value = outcome_of(form, is_typed=is_typed, is_query=is_query, user_agent=agent)
+            assert value == text, form
 
 
 @pytest.mark.parametrize("is_query", [False, True])
@@ -108,6 +111,8 @@ def test_text_that_is_not_encoded_is_stored_exactly_or_fails_or_is_an_encoding(r
     [
         ("value=ab+cd==", ENCODE),
         ("value=ab+cd/ef", ENCODE),
+        ("value=me+tag@example.org", ENCODE),
+        ("value=pa+ss$word", ENCODE),
         ("value=2027-01-09T12:00:00+01:00", ENCODE),
         ("value=http://x/?a=1&value=2", '"value" is given twice'),
         ("value=http://x/chat?model=a&stream=true", 'end before "&stream"'),
@@ -210,7 +215,6 @@ MISTAKES = [
     ("PUT", "app/?dir=true&prevExist=true&ttl=5", None, 209, "remove the slash"),
     ("POST", "app//queue", "value=new", 209, "empty name"),
     ("DELETE", "app//port", None, 209, "empty name"),
-    ("DELETE", "app/port/", None, 209, "remove the slash"),
     ("DELETE", "app/?recursive=true", None, 209, "remove the slash"),
     ("PUT", "app/port?preExist=false", "value=new", 210, '"preExist"'),
     ("PUT", "app/port?prevVlaue=x", "value=new", 210, '"prevVlaue"'),
@@ -244,11 +248,30 @@ def test_a_right_write_works(member, port, program):
         ("PUT", "app/port", "value=ID&prevValue=10.0.0.1:80&prevExists=true", "ID"),
         ("PUT", "app/jobs/", "dir=true", None),
         ("POST", "app/jobs/", "value=first", "first"),
+        ("PUT", "app/port", "value=ready?&quorum=true", "ready?"),
+        ("DELETE", "app/port/", None, None),
+        ("PUT", "app/empty/", "dir=true", None),
+        ("DELETE", "app/empty/?dir=true", None, None),
         ("DELETE", "/app?recursive=true", None, None),
     ]:
         event = response_to(program(f"http://127.0.0.1:{port}/v2/keys/{target}", method, body))
         assert "node" in event, (target, event)
         assert event["node"].get("value") == value
+
+
+def test_a_final_slash_does_not_make_a_plain_delete_remove_more(member):
+    index = reset(member)
+    for query, code in [("", 102), ("?dir=true", 108)]:
+        url = f"http://127.0.0.1:{member.port}/v2/keys/app/{query}"
+        assert response_to(curl(url, "DELETE", None))["errorCode"] == code
+    assert member.backend.tree.index == index
+
+
+@pytest.mark.parametrize("options", [[], ["-H", "Transfer-Encoding: chunked"]])
+def test_hackney_is_recognized(port, options):
+    url = f"http://127.0.0.1:{port}/v2/keys/k"
+    command = curl(url, "PUT", "value=Ann+%3Cann@example.org%3E", "-A", "hackney/1.25.0", *options)
+    assert response_to(command)["node"]["value"] == "Ann <ann@example.org>"
 
 
 def test_curl_encodes_any_text(port):
@@ -279,7 +302,7 @@ def test_the_rule_covers_every_kind_of_body(member, query, options):
     ("method", "target", "body"),
     [
         ("PUT", "app//port?api_key=1", "value=new&"),
-        ("PUT", "app/port/?prevIndex=0", "value=Ann+%3Cann@example.org%3E"),
+        ("PUT", "app/port/?prevIndex=0", "value=Ann+%3Cann%40example.org%3E"),
         ("PUT", "app/port?prevValue=held&prevExists=true", "value=held&ttl=50"),
         ("PUT", "app/port?ttl=60", "value=who?&dir=false&ttl=50&ttl=50"),
         ("DELETE", "app/?recursive=true", None),  # Patroni
