@@ -55,6 +55,8 @@ def state_of(member):
         ("3", "restore '' --rev 1 --prune --yes", "add --prefix"),
         ("2", "import FILE --prune --yes --dest-prefix ''", "--dest-prefix is empty"),
         ("2", "import FILE --prune --yes --dest-prefix /app//", "--dest-prefix is empty"),
+        ("2", "import FILE --prune --yes --dest-prefix /app/", "--dest-prefix is empty"),
+        ("2", "import FILE --prune --yes --dest-prefix /", "--dest-prefix is empty"),
         ("2", "restore '' --from FILE", "<key> is empty"),
         ("2", "rm -r /app/", "if you mean /app,"),
         ("2", "rm -r /app//my", "if you mean /app/my,"),

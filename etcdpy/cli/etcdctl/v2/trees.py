@@ -21,6 +21,7 @@ from etcdpy.cli.etcdctl.v2.batches import SIZE_MAX, Batches
 from etcdpy.cli.etcdctl.v2.client import Client
 from etcdpy.cli.etcdctl.v2.deep_keys import check_levels
 from etcdpy.cli.etcdctl.v2.invocation import Invocation
+from etcdpy.cli.etcdctl.v2.keys import has_empty_name
 from etcdpy.cli.etcdctl.v2.tree_changes import (
     LOSSY,
     Listing,
@@ -205,8 +206,11 @@ def _read_file(invocation: Invocation, name: str) -> _Contents:
                 "--dest-prefix needs a file with a `prefix` field that every key starts with"
             )
         dest_prefix = invocation.options.text("dest-prefix")
-        if "//" in dest_prefix and invocation.options.given.get("prune"):  # as in `rm -r`
-            raise ArgumentsError(f"a name in --dest-prefix {EMPTY}")
+        if invocation.options.given.get("prune") and has_empty_name(dest_prefix):
+            raise ArgumentsError(
+                f"a name in --dest-prefix {EMPTY}; with --prune, write it without a doubled or"
+                ' final slash, or as "/." for the root'
+            )
         new = _path_of(dest_prefix)
         if is_directory(prefix):
             new += b"/"

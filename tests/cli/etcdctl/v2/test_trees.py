@@ -80,6 +80,13 @@ def test_a_round_trip_keeps_directories_ttls_and_awkward_text(ctl, output):
     assert ctl.run("diff", "-", "--dest-prefix", new, stdin=text).out == ""
 
 
+def test_the_root_can_be_pruned_on_purpose(ctl):
+    ctl("set", "/stray", "1")
+    text = '{"prefix": "/old/", "keys": {"/old/kept": "1"}}'
+    words = ("import", "-", "--prune", "--dry-run", "--dest-prefix", "/.")
+    assert "- /stray" in ctl.run(*words, stdin=text).out
+
+
 def test_diff_shows_what_prune_then_does(ctl):
     for name in ("same", "changed", "gone", "leased", "was-key", "was-dir/key", "secrets/a"):
         ctl("set", f"/d/{name}", "old\n")
