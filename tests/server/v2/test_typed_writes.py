@@ -133,6 +133,11 @@ def test_a_library_deletes_nothing_on_one_of_two_conditions():
     assert b"given twice" in raised.value.cause
 
 
+def test_the_unused_value_of_a_librarys_delete_is_not_checked():
+    request = Request("DELETE", b"/v2/keys/k", b"", FORM_TYPE, b"value=ab+cd/ef&prevIndex=7")
+    assert mistakes.parse_write(request).prev_index == 7
+
+
 # The real programs
 
 
