@@ -46,7 +46,7 @@ class Store(NamedTuple):
     # This member has founded it alone and empty. It has never had another member, and has not been
     # restored, imported, forced or recovered. That is checked only if `lists_others`.
     has_always_been_alone: bool = False
-    # Only for such a store: a listed peer that reports a cluster of several members, or "".
+    # Only for such a store: a listed peer that runs in another cluster, even alone, or "".
     other_cluster_url: str = ""
 
 

@@ -67,13 +67,13 @@ async def look_up_existing(config: Config, tls: ClientTls | None) -> Listed:
 
 
 async def find_other_cluster(config: Config, tls: ClientTls | None) -> str:
-    """Return the URL of a listed peer that reports a cluster of several members, or ""."""
+    """Return the URL of a listed peer that runs in a cluster, or "". This member must be alone."""
     listed = read_initial_cluster(config)
     urls = [url for name in listed if name != config.name for url in listed[name]]
     async with PeerClient(tls) as client:
         clusters = await asyncio.gather(*(joining.find_cluster(client, url) for url in urls))
     for cluster in clusters:
-        if cluster is not None and len(cluster.members) > 1:
+        if cluster is not None and cluster.members:  # a waiting store reports no members
             return cluster.url
     return ""
 

@@ -46,11 +46,12 @@ def explain_lone_store(store: Store) -> str:
 
 
 def explain_other_cluster(store: Store) -> str:
-    """A store has always been alone, and a listed peer runs in a cluster of several."""
+    """A store has always been alone, and a listed peer runs in another cluster."""
     return (
-        f"{_describe_lone(store)}, and {store.other_cluster_url} belongs to a cluster of several;"
+        f"{_describe_lone(store)}, and {store.other_cluster_url} belongs to another cluster;"
         " to keep this member's data, list only this member; only to join that cluster without that"
-        f" data, move {store.path} aside; see {MANUAL}/guides/members.md"
+        f" data, move {store.path} aside and add this member there with 'etcdctl member add';"
+        f" see {MANUAL}/guides/members.md"
     )
 
 

@@ -4,7 +4,15 @@ import pytest
 
 from tests.harness.cluster import Cluster
 from tests.harness.deadlines import DEADLINE_S
-from tests.harness.healing import KEYS, keys_of, restore, save_snapshot, wipe, write_keys
+from tests.harness.healing import (
+    KEYS,
+    keys_of,
+    restore,
+    save_snapshot,
+    wait_for_reason,
+    wipe,
+    write_keys,
+)
 from tests.harness.ports import free_port
 from tests.harness.process import Kind
 from tests.harness.releases import PREVIOUS, unpack_release
@@ -88,10 +96,42 @@ def test_an_added_member_does_not_serve_the_store_of_its_first_try(tmp_path):
         second.peers = peers
         second.state = "existing"
         check_exits(second)
-        assert f"{first.peer_url} belongs to a cluster of several" in second.log_text()
+        assert f"{first.peer_url} belongs to another cluster" in second.log_text()
         wipe(second)
         cluster.restart()
         assert keys_of(second) == KEYS
+
+
+def test_only_one_lone_store_serves_if_all_have_the_state_existing(tmp_path):
+    with Cluster(Kind.ETCDPY, tmp_path, 2) as cluster:
+        first, second = cluster.members
+        for member in cluster.members:
+            member.peers = [f"{member.name}={member.peer_url}"]
+        cluster.restart()
+        write_keys(first)
+        for member in cluster.members:
+            member.stop()
+            member.peers = [f"{one.name}={one.peer_url}" for one in cluster.members]
+            member.state = "existing"
+
+        assert keys_of(first.start()) == KEYS
+        check_exits(second)
+        assert f"{first.peer_url} belongs to another cluster" in second.log_text()
+
+
+def test_a_single_member_starts_beside_an_empty_one_that_waits_to_found_a_cluster(tmp_path):
+    with Cluster(Kind.ETCDPY, tmp_path, 2) as cluster:
+        first, second = cluster.members
+        first.peers = [f"{first.name}={first.peer_url}"]
+        write_keys(first.start())
+        first.stop()
+        for member in cluster.members:
+            member.peers = [f"{one.name}={one.peer_url}" for one in cluster.members]
+        second.launch()
+        wait_for_reason(second, "too few other")
+
+        first.state = "existing"
+        assert keys_of(first.start()) == KEYS
 
 
 def test_a_forced_store_starts(tmp_path):

@@ -69,7 +69,7 @@ ROWS = {
         (
             ADDED._replace(lists_others=True),
             Evidence(LONE_STORE._replace(other_cluster_url=URLS[1])),
-            "belongs to a cluster of several.* move /d aside",
+            "belongs to another cluster.* move /d aside",
         ),
     ],
     "Usable store": [
