@@ -20,6 +20,8 @@ from etcdpy.pb.wire import bytes_field
 LOGIN_PATH: Final = "/etcdserverpb.Auth/Authenticate"
 #: How often in a row one call or stream logs in again before it fails.
 LOGINS_MAX: Final = 3
+#: A login ends with one of these if the member gave no verdict, as without a quorum.
+STALLED_LOGIN_CODES: Final = (Code.DEADLINE_EXCEEDED, Code.UNAVAILABLE)
 
 #: A server rejects a request with these before it executes anything. The user name is empty, or
 #: v2's root is needed, when authentication was enabled after the client had tried to log in. The
@@ -61,7 +63,7 @@ class Credentials:
         Without a quorum no login succeeds, but a member accepts this token for its own copy of a
         snapshot. Any other call rejects it, which causes a new login.
         """
-        if not self.needs_login or code not in (Code.DEADLINE_EXCEEDED, Code.UNAVAILABLE):
+        if not self.needs_login or code not in STALLED_LOGIN_CODES:
             return False
         self.metadata = tuple((b"token", basic) for _, basic in self.v2_metadata)
         self.needs_login = False

@@ -155,18 +155,16 @@ def test_a_snapshot_without_a_quorum_is_saved_only_on_request(survivor, tmp_path
     mode, member, _ = survivor
     file = tmp_path / "own.db"
     save = ("snapshot", "save", file)
-    login = ()
-    if mode == "open":
-        code, _, err = run_as_printed(member, *save)
-        assert (code != 0, "--consistency=s" in err, file.exists()) == (True, True, False)
-    else:
-        login = (LOGIN,)
+    login = () if mode == "open" else (LOGIN,)
+    code, _, err = run_as_printed(member, *login, *save)
+    assert (code != 0, "--consistency=s" in err, file.exists()) == (True, True, False)
+    if login:
         wrong_login = ("--user=root:wrong", "--command-timeout=1s", "--dial-timeout=1s")
         assert run_as_printed(member, *wrong_login, *save, "--consistency=s")[0] != 0
         assert not file.exists()
     (printed,) = set(re.findall(r"etcdctl (snapshot save [^`]*) \S+\.db`", RUNBOOK.read_text()))
     code, _, err = run_as_printed(member, *login, *printed.split(), file)
-    assert code == 0, err
+    assert (code, err) == (0, "")
     assert read_saved_v2(file).tree.usage.keys == 1
 
 

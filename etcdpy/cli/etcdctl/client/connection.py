@@ -14,7 +14,7 @@ from etcdpy.base.go.grpc_codes import Code, describe_status
 from etcdpy.base.lazy import ssl
 from etcdpy.cli.etcdctl.errors import NO_CONNECTION, UNKNOWN_RESULT, CallError
 from etcdpy.client.core.blocking import BlockingChannel, BlockingStream
-from etcdpy.client.core.credentials import Credentials
+from etcdpy.client.core.credentials import STALLED_LOGIN_CODES, Credentials
 from etcdpy.client.core.options import CANCELED, ChannelOptions
 from etcdpy.client.core.retry import may_have_applied
 from etcdpy.http.grpc.client_call import TIMED_OUT, Status
@@ -183,7 +183,7 @@ class Client:
             return None
         if (status := self._log_in()) is None:
             return None
-        if status.code in (Code.DEADLINE_EXCEEDED, Code.UNAVAILABLE):
+        if status.code in STALLED_LOGIN_CODES:
             path = _path(method)
             timeout_s = self.timeout_s
             response = channel.call(
@@ -192,6 +192,15 @@ class Client:
             if response.status.is_ok:
                 return response.message
         raise self._login_error(status)
+
+    def log_in_if_possible(self) -> None:
+        """Log in, or if that stalls let the next call carry the password. Raises: CallError."""
+        credentials = self.transport.credentials
+        if not credentials.needs_login:
+            return
+        status = self._log_in()
+        if status is not None and not credentials.skip_login_after(status.code):
+            raise self._login_error(status)
 
     def _log_in(self) -> Status | None:
         """Return the error of a login that has failed. Raises: CallError if no server responds."""
