@@ -1,5 +1,7 @@
 """Other web pages are rejected on each path through a member and a v2 proxy, and no client is."""
 
+import shutil
+import subprocess
 from contextlib import closing
 from http.client import HTTPConnection
 
@@ -18,6 +20,14 @@ ALLOWED = "Access-Control-Allow-Origin"
 BROWSER = {"User-Agent": "Mozilla/5.0 (X11; Linux x86_64)", "Accept-Language": "en"}
 #: Firefox 153 sends these whatever a page asks for, and so does Python's requests.
 KEEP_ALIVE = {"Accept-Encoding": "gzip, deflate", "Connection": "keep-alive"}
+#: The `fetch` of Node.js 26 sends these. It adds Sec-Fetch-Mode only for HTTPS and loopback URLs.
+NODE_JS = {
+    "connection": "keep-alive",
+    "accept": "*/*",
+    "accept-language": "*",
+    "user-agent": "node",
+    "accept-encoding": "gzip, deflate",
+}
 WEBSOCKET = {
     "Connection": "Upgrade",
     "Upgrade": "websocket",
@@ -151,7 +161,7 @@ def test_the_peer_port_serves_no_browser(plain_member):
     [
         {"User-Agent": "curl/8.14.1"},
         {"User-Agent": "python-requests/2.32.5"} | KEEP_ALIVE,
-        {"User-Agent": "node", "Accept-Language": "*", "Sec-Fetch-Mode": "cors"} | KEEP_ALIVE,
+        NODE_JS,
         {"User-Agent": "Mozilla/5.0 (Windows NT; Windows NT 10.0; en-US) WindowsPowerShell/5.1"},
         {"User-Agent": "Mozilla/5.0", "Accept-Language": "en-US,*", "Connection": "Keep-Alive"},
     ],
@@ -162,6 +172,23 @@ def test_other_clients_may_use_any_host_name(request, server, headers):
     assert send(url, "PUT", "/v2/raw/d", headers | {"Host": "etcd.default.svc"}, 1).status < 300
 
 
+#: Prints the status of a request to the URL, whose host name leads to 127.0.0.1.
+FETCH = """
+const dns = require("node:dns");
+const lookup = dns.lookup;
+dns.lookup = (_, options, callback) => lookup("127.0.0.1", options, callback);
+fetch(process.argv[1]).then((response) => process.stdout.write(`${response.status}`));
+"""
+
+
+@pytest.mark.skipif(not shutil.which("node"), reason="needs Node.js")
+@pytest.mark.parametrize("server", ["plain_member", "plain_proxy"])
+def test_the_fetch_of_node_js_may_use_any_host_name(request, server):
+    url = request.getfixturevalue(server).client_url.replace("127.0.0.1", "etcd.test")
+    command = ["node", "-e", FETCH, f"{url}/v2/keys/"]
+    assert subprocess.check_output(command, text=True, timeout=DEADLINE_S) == "200"
+
+
 @pytest.mark.parametrize("server", ["plain_member", "plain_proxy"])
 @pytest.mark.parametrize("agent", ["curl/8", "node", "Mozilla/5.0", ""])
 @pytest.mark.parametrize("language", ["en-US,en;q=0.9", "*", ""])
@@ -170,6 +197,13 @@ def test_a_page_in_firefox_cannot_pose_as_another_client(request, server, agent,
     headers = KEEP_ALIVE | {"User-Agent": agent, "Accept-Language": language}
     assert send(url, "GET", "/v2/keys/", headers | {"Host": "rebound.test"}).status == 421
     assert send(url, "GET", "/v2/keys/", headers).status == 200
+
+
+def test_a_page_in_firefox_cannot_pose_as_node_js(plain_member):
+    """A page chooses the spelling of the headers that it may set, and only of those."""
+    chosen = {name: NODE_JS[name] for name in ("accept", "accept-language", "user-agent")}
+    headers = chosen | KEEP_ALIVE | {"Host": "rebound.test"}
+    assert send(plain_member.client_url, "GET", "/v2/keys/", headers).status == 421
 
 
 def test_a_websocket_library_may_make_up_an_origin(plain_member):
