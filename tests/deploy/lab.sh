@@ -1,6 +1,8 @@
 # shellcheck shell=bash
 # Sourced by the scripts that need a real systemd: a workstation, and four machines on which the checkout is installed.
-. "$(dirname "$0")/machines.sh"; enter
+# Outside the namespaces of `enter`, the addresses below would be those of real machines.
+. "$(dirname "${BASH_SOURCE[0]}")/machines.sh" || exit
+enter
 page=start/production-cluster three="10.0.1.10 10.0.1.11 10.0.1.12"
 
 # This script's own network is the workstation. Machine N has the address 10.0.1.(9 + N).
