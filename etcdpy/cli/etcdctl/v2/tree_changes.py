@@ -283,8 +283,7 @@ def _write_in_batches(
     """Write a batch, yield its outcomes, and so on. Raises: CtlError, RequestError."""
     ends_s = dict[bytes, float]()
     timed = Subtrees({change.key for change in changes if change.lease})
-    # A removal makes room for a write, or is only safe once all else is written.
-    for are_removals, run in groupby(changes, lambda change: change.value is None):
+    for (are_removals, _), run in groupby(changes, lambda change: _run_of(change, timed)):
         for batch in batches.split_changes(
             run, lambda change: (change.key, change.value), are_removals=are_removals
         ):
@@ -298,6 +297,18 @@ def _write_in_batches(
                 (change, _explain(change, outcome))
                 for change, outcome in zip(batch, outcomes, strict=True)
             ]
+
+
+def _run_of(change: Change, timed: Subtrees) -> tuple[bool, bytes]:
+    """Return what the neighbours in a plan must share, so that batches may reorder them.
+
+    A removal makes room for a write, or is only safe once all else is written. A directory with a
+    TTL is filled at once, because it could expire while other keys are written.
+    """
+    is_removal = change.value is None
+    if change.lease and is_directory(change.key):
+        return is_removal, change.key
+    return is_removal, timed.find_above(change.key)
 
 
 def shown(name: bytes) -> str:

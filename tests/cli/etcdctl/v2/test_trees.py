@@ -243,6 +243,16 @@ def test_a_directory_that_expires_meanwhile_does_not_become_permanent(ctl, monke
     assert ctl("ls", "/brief") == ""
 
 
+def test_a_directory_with_a_ttl_is_filled_before_other_keys_are_written(ctl):
+    """Otherwise it could expire during a long import, which would then fail."""
+    names = ["a/", "a/b/", "a/b/key", "a/key", "z"]
+    keys = {f"/filled/{name}": "" for name in names}
+    load(ctl, json.dumps({"keys": keys, "ttls": {"/filled/a/": 9000, "/filled/a/b/": 9000}}))
+    nodes = [ctl.member.request("GET", f"/v2/keys{key}").json()["node"] for key in keys]
+    indexes = [node["createdIndex"] for node in nodes]
+    assert indexes == sorted(indexes)
+
+
 @pytest.mark.parametrize(("flags", "size_max"), [((), 32), (("-c=4",), 4), (("-c=1",), 1)])
 def test_keys_are_read_and_written_in_batches(ctl, monkeypatch, flags, size_max):
     send_together = Client.send_together
