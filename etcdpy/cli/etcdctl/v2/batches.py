@@ -37,6 +37,8 @@ CONFLICTS: Final = (NOT_FOUND, "101:", "102:", NOT_A_DIRECTORY, "105:")
 SIZE_MAX: Final = 32
 #: Large values gain nothing from a batch, and would only wait in the member's memory.
 _BYTES_MAX: Final = 1024 * 1024
+#: How a member and nginx respond at a rate limit.
+_LIMIT_STATUSES: Final = (HTTPStatus.TOO_MANY_REQUESTS, HTTPStatus.SERVICE_UNAVAILABLE)
 #: The `Retry-After` of a member's rate limit.
 _RETRY_S: Final = 1.0
 #: A proxy counts a watch against its connection limit until it has noticed that we have closed it.
@@ -167,7 +169,7 @@ class Batches:
         endpoint = self.client.endpoints[0]
         results = [_result_of(endpoint, attempt) for attempt in attempts]
         statuses = {attempt.status for attempt in attempts if isinstance(attempt, Response)}
-        if HTTPStatus.TOO_MANY_REQUESTS in statuses:
+        if statuses.intersection(_LIMIT_STATUSES):
             self._halve()
             time.sleep(_RETRY_S)
         elif any(isinstance(result, Failure) for result in results):
@@ -252,10 +254,12 @@ class Batches:
 
     def _is_event_of(self, write: Write, event: Node) -> bool:
         """Return whether an event has left the node as the write would. Raises: RequestError."""
+        node = event["node"]
         is_removal = event["action"] in _REMOVALS
         if is_removal or write.is_removal:
-            return is_removal and write.is_removal
-        node = event["node"]
+            # From its history, etcd also gives a watch of `/web2` the removal of `/web`.
+            covers_key = f"{write.key}/".startswith(f"{node['key']}/")
+            return is_removal and write.is_removal and covers_key
         if ("expiration" in node) != (write.ttl_s > 0):
             return False
         if write.value is None or node.get("dir"):

@@ -10,6 +10,7 @@ import signal
 import subprocess
 import sys
 import threading
+import time
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager, suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -100,10 +101,13 @@ def pass_on(relay: Relay) -> None:
 
 @contextmanager
 def relaying(
-    member: Member, on_write: Callable[[Relay], None] = pass_on, connections_max: int = 1000
+    member: Member,
+    on_write: Callable[[Relay], None] = pass_on,
+    connections_max: int = 1000,
+    relay_type: type[Relay] = Relay,
 ) -> Iterator[str]:
     """Yield a relay's URL. Connections beyond the limit wait, as with HAProxy's `maxconn`."""
-    with ThreadingHTTPServer(("127.0.0.1", 0), Relay) as server:
+    with ThreadingHTTPServer(("127.0.0.1", 0), relay_type) as server:
         server.socket.listen(128)
         server.member = member
         server.on_write = on_write
@@ -196,6 +200,26 @@ def test_the_write_of_another_client_is_not_taken_for_the_lost_one(member, tmp_p
     assert member.request("GET", path).json()["node"]["value"] == "theirs"
 
 
+def test_the_removal_of_a_sibling_is_not_taken_for_the_lost_one(member, tmp_path):
+    """From its history, etcd gives a watch of `/web2` the removal of the directory `/web`."""
+    member.request("PUT", "/v2/keys/sibling/web2", {"value": "old"})
+    member.request("PUT", "/v2/keys/sibling/web", {"dir": "true"})
+
+    class Etcd(Relay):
+        def do_GET(self) -> None:
+            self.path = self.path.replace("/web2?wait=", "/web?wait=")
+            super().do_GET()
+
+    fault = Fault(
+        "/sibling/web2", lambda _: member.request("DELETE", "/v2/keys/sibling/web?dir=true")
+    )
+    with relaying(member, fault, relay_type=Etcd) as url:
+        code, output = finish(
+            start_import(url, tmp_path, document_of("/sibling", 1), "--prune", "--yes")
+        )
+    assert (code, "the result is unknown" in output) == (4, True)
+
+
 def test_a_write_that_the_member_has_timed_out_is_not_sent_again(member, tmp_path):
     body = b'{"errorCode":300,"cause":"etcdserver: request timed out"}'
     response = b"HTTP/1.1 500 -\r\nContent-Length: %d\r\n\r\n%b" % (len(body), body)
@@ -249,6 +273,28 @@ def test_an_import_stays_within_the_limits_of_nginx(member, tmp_path, rule):
         )
     assert done == (0, "60 added, 0 changed, 0 removed, 0 unchanged\n")
     assert index_of(member) - before == 60
+
+
+def test_an_import_waits_for_the_rate_limit_of_a_proxy(member, tmp_path):
+    """nginx responds with 503, also to the reads that would show whether a write was applied."""
+    rejection = b"HTTP/1.1 503 -\r\nContent-Length: 0\r\n\r\n"
+
+    class Limiting(Relay):
+        end_s = 0.0
+
+        def forward(self) -> bytes:
+            is_limited = self.command == "GET" and time.monotonic() < self.end_s
+            return rejection if is_limited else super().forward()
+
+    def reach_limit(relay):
+        Limiting.end_s = time.monotonic() + 0.9
+        relay.respond(rejection)
+
+    before = index_of(member)
+    with relaying(member, Fault("/paced/5", reach_limit), relay_type=Limiting) as url:
+        done = finish(start_import(url, tmp_path, document_of("/paced", 10)))
+    assert done == (0, "10 added, 0 changed, 0 removed, 0 unchanged\n")
+    assert index_of(member) - before == 10
 
 
 def test_an_import_waits_for_a_rate_limit(tmp_path):
