@@ -5,6 +5,7 @@ The ports are fixed, so each test has a network namespace of its own.
 
 import os
 import re
+import shlex
 import shutil
 import subprocess
 import sys
@@ -115,17 +116,18 @@ def test_the_upgrade_guides_first_block_names_what_the_previous_release_needs():
         curl -K prod/root.curl -fs --retry 200 --retry-delay 1 --retry-all-errors \\
             https://127.0.0.1:2379/readyz
         sed "s|/etc/etcdpy|$PWD/prod/127.0.0.1|g" prod/127.0.0.1/etcdpy.sh >profile.sh
-        ssh() {{ bash -c "${{2/\\/etc\\/profile.d\\/etcdpy.sh/./profile.sh}}"; }}
+        ssh() {{ cat >/dev/null; bash -c "${{2/\\/etc\\/profile.d\\/etcdpy.sh/./profile.sh}}"; }}
+        export -f ssh  # like the real one, it takes whatever input follows
         . prod/root.sh
         etcdctl user add app:secret
         set +e
-        {block}
+        bash <<<{shlex.quote(block)}
         gateway() {{ curl --cacert prod/ca.pem -s "https://127.0.0.1:2379/v3/auth/$1" "${{@:2}}"; }}
         login=$(printf '{{"name":"root","password":"%s"}}' "$(cat prod/root-password)")
         token=$(gateway authenticate -d "$login" | sed 's/.*"token":"//; s/"}}//')
         gateway user/add -H "Authorization: $token" -d '{{"name":"no one","password":""}}'
         echo outdated >prod/127.0.0.1/root-password
-        {block}
+        bash <<<{shlex.quote(block)}
     """)
     healthy, needy, _ = output.split("checked\n")
     assert "needs no attention" in healthy
