@@ -9,6 +9,7 @@ import shlex
 import subprocess
 from collections.abc import Iterator
 from importlib import import_module
+from itertools import takewhile
 from pathlib import Path
 from types import ModuleType
 
@@ -49,7 +50,8 @@ def commands(block: str) -> Iterator[tuple[list[str], bool]]:
 def check_block(block: str) -> None:
     subprocess.run(["bash", "-n", "-c", block], check=True)
     targets = re.findall(r"^([a-z]+):", (ROOT / "Makefile").read_text(), re.MULTILINE)
-    for (program, *arguments), is_v2 in commands(block):
+    for words, is_v2 in commands(block):
+        program, *arguments = takewhile(lambda word: word not in ("|", "||", "&&"), words)
         if program in ("etcd", "etcdpy"):
             check_server(arguments)
         elif program == "etcdctl":
