@@ -46,8 +46,8 @@ def real_etcd(tmp_path: Path, *flags: str) -> Member:
     return Member(Kind.ETCD, tmp_path / "old", "--bcrypt-cost=4", *flags)
 
 
-def import_into(new: Member, source: Path, *flags: str) -> Outcome:
-    member = ("--name", new.name, "--initial-cluster", new.initial_cluster)
+def import_into(new: Member, source: Path, *flags: str, initial_cluster: str = "") -> Outcome:
+    member = ("--name", new.name, "--initial-cluster", initial_cluster or new.initial_cluster)
     peer = ("--initial-advertise-peer-urls", new.advertised_peer_url)
     outcome = run_import(source, new.data_dir, "--enable-v2", *member, *peer, *flags)
     assert outcome.code == 0, outcome.err
@@ -213,7 +213,7 @@ def test_a_member_that_caught_up_from_a_snapshot_becomes_a_new_cluster(release, 
     with Cluster(Kind.ETCDPY, tmp_path / "cluster", 3) as cluster:
         for member in cluster.members:
             initial = ",".join(f"{one.name}={one.advertised_peer_url}" for one in cluster.members)
-            outcome = import_into(member, late.data_dir, "--initial-cluster", initial)
+            outcome = import_into(member, late.data_dir, initial_cluster=initial)
             assert "is one of 3" in outcome.err
         for member in cluster.start().members:
             with closing(Client(member)) as client:

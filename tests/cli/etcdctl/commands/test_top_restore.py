@@ -26,11 +26,15 @@ def shell(etcd, tmp_path):
     return lambda command: operator.run(f"bash -c {shlex.quote(command)}")
 
 
+def wait_for_backup(shell):
+    log = "etcdpy backup log backups /end || true"
+    wait_until(lambda: "/end" in shell(log), DEADLINE_S, "the shipped deletions")
+
+
 def printed(shell, operation):
     """Return the REVISION, RANGE, PREFIX and STATE BEFORE of a row, once the backup has all."""
     (row,) = [line for line in shell("etcdctl top --since 1h").splitlines() if operation in line]
-    log = "etcdpy backup log backups /end || true"
-    wait_until(lambda: "/end" in shell(log), DEADLINE_S, "the shipped deletions")
+    wait_for_backup(shell)
     return re.split("  +", row)[-4:]
 
 
@@ -77,15 +81,23 @@ def test_v2_deletions_have_log_indexes(etcd, shell):
         assert "16 unchanged" in shell(f"{restore} '{keys}' --from backups {before}")
 
 
-def test_the_printed_commands_cover_a_prefix_that_is_no_directory(etcd, shell):
+def command_from_top(shell):
+    span, _, word, _ = printed(shell, "DeleteRange")
+    return f"etcdctl restore {word} --from backups --deleted {span}"
+
+
+def command_from_backup_log(shell):
+    wait_for_backup(shell)
+    return shell("etcdpy backup log backups job 2>&1").splitlines()[-1]
+
+
+# Each command gets its own server, because it would skip keys that were deleted a second time.
+@pytest.mark.parametrize("find_command", [command_from_top, command_from_backup_log])
+def test_the_printed_commands_cover_a_prefix_that_is_no_directory(etcd, shell, find_command):
     keys = [b"job", *(b"job-%02d" % number for number in range(15))]
     for key in keys:
         etcd.client.put(key, "value")
     etcd.client.delete_prefix("job")
     etcd.client.put("/end", "")
-    span, _, word, _ = printed(shell, "DeleteRange")
-    suggested = shell("etcdpy backup log backups job 2>&1").splitlines()[-1]
-    for command in (f"etcdctl restore {word} --from backups --deleted {span}", suggested):
-        shell(command)
-        assert [pair.key for pair in etcd.client.get_prefix("job")] == keys
-        etcd.client.delete_prefix("job")
+    shell(find_command(shell))
+    assert [pair.key for pair in etcd.client.get_prefix("job")] == keys

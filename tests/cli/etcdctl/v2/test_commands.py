@@ -30,7 +30,9 @@ pytest_plugins = ("tests.harness.plugin",)
 #: user that it creates when changing an unknown user's password.
 _ONLY_THEIRS = re.compile(r"stty: .*\n|(?<=Roles:) (?= )|^nobody\n", re.MULTILINE)
 
-#: Checking a password is slow on a busy machine.
+#: Output that only our etcdctl has: the valid commands after an unknown one.
+_ONLY_OURS = re.compile(r"^unknown command .*; its commands are: .*\n", re.MULTILINE)
+
 _INDEX = re.compile(r"\[\d+\]$", re.MULTILINE)  # creating that user shifts the index
 
 
@@ -71,7 +73,7 @@ def test_a_session_prints_the_same_as_with_etcdctl(launch_etcdpy: Launcher) -> N
     if lacks(Trait.ARGUMENTS_CODE):
         ours = [text.replace(" -> 128\n", " -> 1\n") for text in ours]
     for expected, found in zip(theirs, ours, strict=True):
-        assert without_help(found) == without_help(expected)
+        assert without_help(_ONLY_OURS.sub("", found)) == without_help(expected)
 
 
 @pytest.mark.soak

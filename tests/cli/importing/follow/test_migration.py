@@ -205,8 +205,9 @@ def test_expiry_during_the_switch_is_not_a_write(source: Member, target: Member)
 
 @soak
 def test_a_one_off_import_fails_while_a_client_writes(source: Member, target: Member) -> None:
-    with writing([source.client_url]):
-        output = run_import([source.client_url], target, "--quiet-period=2s", code=1)
+    urls = [source.client_url]
+    with writing(urls), Import(urls, target, "--quiet-period=2s") as running:
+        output = running.wait_exit(1)
     assert 'a client still writes to the source: key "/random/' in output
     assert_does_not_start(target)
 
