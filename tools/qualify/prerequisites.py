@@ -151,6 +151,7 @@ PREREQUISITES = (
     _debian("locales", "test -e /usr/share/i18n/charmaps/GBK.gz"),
     _debian("nghttp2-client", "command -v h2load"),
     _debian("systemd", "command -v systemd-analyze"),
+    _debian("ansible-core", "command -v ansible-playbook", ["soak-other"]),
     _debian("default-jdk-headless", "command -v javac", ["acceptance-*"]),
     _debian("postgresql", "ls /usr/lib/postgresql/*/bin/initdb", ["acceptance-*"]),
     _debian(
