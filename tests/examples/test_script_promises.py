@@ -117,3 +117,14 @@ def test_a_stopped_registration_removes_only_its_own_address(reader: Reader, she
         os.killpg(int(reader.read("service")), number)
         service.finish()
         assert reader.get("/web/a").get("node", {}).get("value", "") == other
+
+
+def test_a_registration_that_is_stopped_as_its_pause_begins_leaves_no_process(
+    reader: Reader,
+) -> None:
+    reader.define("sleep() { exec env sleep 600; }")
+    # The signal arrives before the first command that follows the start of `sleep`.
+    reader.define("""set -T; trap '[ -z "${!:-}" ] || { trap - DEBUG; kill $$; }' DEBUG""")
+    reader.cron("bash register.sh /web/a ours").finish()
+    assert "node" not in reader.get("/web/a")
+    wait_until(lambda: not reader.is_running("sleep"), DEADLINE_S, "the end of the pause")
