@@ -128,3 +128,13 @@ def test_a_registration_that_is_stopped_as_its_pause_begins_leaves_no_process(
     reader.cron("bash register.sh /web/a ours").finish()
     assert "node" not in reader.get("/web/a")
     wait_until(lambda: not reader.is_running("sleep"), DEADLINE_S, "the end of the pause")
+
+
+@pytest.mark.parametrize("shell", ["sh", "bash"])
+def test_a_stopped_registration_ends_a_pause_that_misses_sigterm(
+    reader: Reader, shell: str
+) -> None:
+    # dash loses a SIGTERM that reaches a child between its fork and its exec.
+    reader.define("sleep() { trap '' TERM; kill $$; exec env sleep 600; }")
+    assert reader.cron(f"{shell} register.sh /web/a ours").finish() == ""
+    wait_until(lambda: not reader.is_running("sleep"), DEADLINE_S, "the end of the pause")
