@@ -120,14 +120,13 @@ def test_the_upgrade_guides_first_block_names_what_the_previous_release_needs():
         export -f ssh  # like the real one, it takes whatever input follows
         . prod/root.sh
         etcdctl user add app:secret
-        set +e
-        bash <<<{shlex.quote(block)}
+        bash -e <<<{shlex.quote(block)}
         gateway() {{ curl --cacert prod/ca.pem -s "https://127.0.0.1:2379/v3/auth/$1" "${{@:2}}"; }}
         login=$(printf '{{"name":"root","password":"%s"}}' "$(cat prod/root-password)")
         token=$(gateway authenticate -d "$login" | sed 's/.*"token":"//; s/"}}//')
         gateway user/add -H "Authorization: $token" -d '{{"name":"no one","password":""}}'
         echo outdated >prod/127.0.0.1/root-password
-        bash <<<{shlex.quote(block)}
+        bash -e <<<{shlex.quote(block)}
     """)
     healthy, needy, _ = output.split("checked\n")
     assert "needs no attention" in healthy
