@@ -140,7 +140,7 @@ send_checkout() { (cd "$src"; git ls-files -z | tar --null -T - -c) | on $1 'mkd
 block() {
   awk -v h="$1" -v n="${2:-1}" '
     /^ *```/ {fenced = !fenced; wanted = fenced && on && $1 == "```sh" && ++k == n; margin = index($0, "`"); next}
-    !fenced && /^#+ / {on = $0 ~ "^#+ " h "$"}
+    !fenced && /^#+ / {on = substr($0, length($1) + 2) == h}
     wanted {print substr($0, margin)}
     END {if (k < n) print "echo the manual lacks block " n " of " h "; false"}' "$src/docs/${3:-guides/kubernetes}.md"
 }
