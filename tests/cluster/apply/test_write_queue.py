@@ -79,6 +79,15 @@ def test_connections_keep_their_order_and_clients_get_equal_shares() -> None:
     assert [write for write in member.started if write in known] == one
 
 
+def test_a_new_write_does_not_overtake_the_queue_when_the_window_opens() -> None:
+    member = Member()
+    writes = member.flood(2 * WINDOW_COUNT)
+    member.queue.reopen()  # the waiting writes get this room only in the next iteration
+    writes += member.flood(1)
+    member.run(2.0)
+    assert member.started == writes
+
+
 def test_a_full_queue_rejects_from_the_longest_and_respects_the_flag() -> None:
     member = Member(rate=0, pending_max=2 * WINDOW_COUNT)
     noisy = member.flood(3 * WINDOW_COUNT)
