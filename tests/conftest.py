@@ -9,7 +9,7 @@ import os
 import signal
 from collections import defaultdict
 from collections.abc import Generator, Iterator
-from contextlib import nullcontext, suppress
+from contextlib import suppress
 from functools import partial
 from importlib import import_module
 from pathlib import Path
@@ -23,7 +23,6 @@ from etcdpy.base.balances import UNBALANCED
 from etcdpy.base.logs import LogHandler
 from etcdpy.base.system.garbage_collector import gc_paused
 from etcdpy.base.system.process import is_compiled
-from tools.mutants.switch import VARIABLE as MUTANT_SWITCHES
 
 TESTS = Path(__file__).parent
 # Failed asserts in helper modules should show their values, as those in tests do.
@@ -38,7 +37,7 @@ from tests.harness.templates import is_template  # noqa: E402
 from tests.harness.timers import steady_by_default  # noqa: E402
 from tests.server.console.browser import is_shared_browser  # noqa: E402
 
-pytest_plugins = ("tests.tiers.plugin", "tests.harness.skips", "tests.harness.stalls")
+pytest_plugins = ("tests.harness.skips", "tests.harness.stalls")
 
 # Hypothesis's defaults fail a test on a busy machine, and draw new examples in each run.
 _UNTIMED = settings(deadline=None, suppress_health_check=[HealthCheck.too_slow], print_blob=True)
@@ -87,8 +86,7 @@ def pytest_configure(config: pytest.Config) -> None:
 
 @pytest.fixture(scope="session", autouse=True)
 def command_templates() -> Iterator[None]:
-    """`make mutants` does without, because it must see which tests start a process."""
-    with nullcontext() if MUTANT_SWITCHES in os.environ else commands.serving():
+    with commands.serving():
         yield
 
 
@@ -159,11 +157,13 @@ def _split_assert_rewriting(session: pytest.Session) -> None:
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
-    """Mark the cases that need the real etcd, and those in `REFERENCE_IN_SOAK`."""
+    """Add the markers that follow from a case's parameters and its other markers."""
     requirements.mark_if_live(item)
     test, _, case = item.nodeid.removeprefix("tests/").removesuffix("]").partition("[")
     if "etcd" in case.split("-") and {test, test.partition("::")[0]} & REFERENCE_IN_SOAK:
         item.add_marker(pytest.mark.soak)
+    if _is_campaign(item):
+        item.add_marker(pytest.mark.slow)
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
@@ -187,8 +187,7 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, object, object]:
     """Choose the release of etcd and the timers of clusters, for a test and its fixtures."""
-    is_campaign = any(map(item.get_closest_marker, ("soak", "acceptance")))
-    is_steady = not is_campaign and _suite(item.nodeid) not in USUAL_TIMERS
+    is_steady = not _is_campaign(item) and _suite(item.nodeid) not in USUAL_TIMERS
     with (
         preferring("3.4" if item.get_closest_marker("etcd_3_4") else ""),
         steady_by_default(is_steady),
@@ -208,6 +207,10 @@ def restored_logging() -> Iterator[None]:
             handler.close()
     root.handlers, root.level = before[0], before[1]
     ours.setLevel(before[2])
+
+
+def _is_campaign(item: pytest.Item) -> bool:
+    return any(map(item.get_closest_marker, ("soak", "acceptance")))
 
 
 def _children() -> list[psutil.Process]:

@@ -10,6 +10,8 @@ from benchmarks.compare import cases, verdicts
 from benchmarks.compare.__main__ import summarize
 from benchmarks.compare.verdicts import ROUNDS_MAX, ROUNDS_MIN, Run
 
+pytestmark = pytest.mark.soak
+
 USUAL = Run(1.0, 100)
 FAILED = Run(1.0, 100, 3, "too many requests")
 BROKEN = Run(15.0, 0, 1, "m0 exited", is_stopped=True)

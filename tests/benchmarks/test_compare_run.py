@@ -13,7 +13,7 @@ from tests.harness import go
 from tests.harness.process import ROOT
 from tests.harness.secure import Files
 
-pytestmark = pytest.mark.skipif(not go.has_client(), reason=go.MISSING)
+pytestmark = [pytest.mark.soak, pytest.mark.skipif(not go.has_client(), reason=go.MISSING)]
 
 LIMIT_S = 120
 #: 1 MB in all.

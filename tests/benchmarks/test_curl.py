@@ -9,6 +9,8 @@ from benchmarks import curl
 from benchmarks.contenders import Contender
 from tests.harness.process import ROOT, Kind
 
+pytestmark = pytest.mark.soak
+
 P384 = """openssl_conf = init
 [init]
 ssl_conf = ssl
@@ -19,7 +21,6 @@ Groups = P-384:X25519
 """
 
 
-@pytest.mark.soak
 @pytest.mark.parametrize("case", curl.CASES, ids=lambda case: case.name)
 def test_each_case_succeeds_on_each_server(case, tmp_path):
     contenders = [Contender(kind, kind) for kind in Kind if kind.is_present()]

@@ -14,6 +14,8 @@ from tests.harness.cluster import Cluster
 from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, wait_until
 
+pytestmark = pytest.mark.soak
+
 EARLIER = "2025-01-01T00:00:00Z"
 LATER = "2999-01-01T00:00:00Z"
 
@@ -108,7 +110,6 @@ def test_an_interim_run_is_shown_and_kept_only_until_a_later_one(started, is_sho
     assert path.exists() == is_shown
 
 
-@pytest.mark.soak
 @pytest.mark.parametrize("case", failover.CASES, ids=lambda case: case.name)
 def test_each_case_loses_the_leader_and_leaves_a_whole_cluster(case, tmp_path):
     with Cluster(Kind.ETCDPY, tmp_path, 3) as cluster:
@@ -120,7 +121,6 @@ def test_each_case_loses_the_leader_and_leaves_a_whole_cluster(case, tmp_path):
     assert [sample.unit for sample in samples] == [failover.FAILED_UNIT, failover.LONGEST_UNIT]
 
 
-@pytest.mark.soak
 def test_the_power_cut_restarts_every_member_and_leaves_a_whole_cluster(tmp_path):
     with Cluster(Kind.ETCDPY, tmp_path, 3) as cluster:
         former_pids = {member.pid for member in cluster.start().members}

@@ -17,6 +17,8 @@ from benchmarks.samples import rows
 from tests.benchmarks.sample_run import PURE, row, run_of
 from tests.harness.process import kinds_present
 
+pytestmark = pytest.mark.soak
+
 needs_wrk = pytest.mark.skipif(shutil.which("wrk") is None, reason="needs wrk")
 
 
@@ -76,7 +78,6 @@ def test_the_pages_have_the_rate_and_the_latency_of_each_case():
     assert rates.count("(**0.5×**)") == latencies.count("(**2.0×**)") == len(few_clients.CASES)
 
 
-@pytest.mark.soak
 @needs_wrk
 def test_the_selected_cases_succeed_on_each_server():
     cases = ["--case=X-Request-Id", "--case=16 clients, 3 members, 2 busy"]

@@ -13,6 +13,8 @@ from benchmarks.samples import Row
 from tests.benchmarks.sample_run import MACHINE, PURE, row, run_of
 from tests.harness.process import ServerError
 
+pytestmark = pytest.mark.soak
+
 #: Stands in for the benchmarks.  It logs its calls, and fails on request.
 BENCHMARKS = """
 import pathlib, shutil, sys

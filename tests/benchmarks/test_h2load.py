@@ -5,6 +5,8 @@ import pytest
 from benchmarks.v3.h2load import parse
 from benchmarks.wrk import pooled_ms
 
+pytestmark = pytest.mark.soak
+
 OUTPUT = """
 finished in 2.00s, 2.00 req/s, 46.10KB/s
 requests: 4 total, 5 started, {done} done, {done} succeeded, 0 failed, 0 errored, 0 timeout

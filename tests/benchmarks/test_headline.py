@@ -18,6 +18,8 @@ from tests.benchmarks.sample_run import PURE, row, run_of
 from tests.harness import go
 from tests.harness.process import Kind, ServerError
 
+pytestmark = pytest.mark.soak
+
 BUSY = kubernetes.case_name("busy", 3)
 ROWS = [
     Row(BUSY, "cpu us each", {"etcdpy": [190, 200, 900], "compiled": [100], "etcd": [400]}),
@@ -81,7 +83,6 @@ def test_a_compiled_build_is_an_additional_contender(
     ]
 
 
-@pytest.mark.soak
 @pytest.mark.skipif(not go.has_client(), reason=go.MISSING)
 def test_the_kubernetes_load_passes_and_detects_an_unexpected_write(tmp_path: Path) -> None:
     kubernetes.build()

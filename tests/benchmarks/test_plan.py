@@ -4,6 +4,8 @@ import pytest
 
 from benchmarks.plan import PARTS, Plan, parse
 
+pytestmark = pytest.mark.soak
+
 
 def plan_of(*arguments: str) -> Plan:
     return parse([*arguments, "--server", "etcdpy"])

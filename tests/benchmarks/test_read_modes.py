@@ -12,6 +12,8 @@ from benchmarks.samples import Row, rows
 from tests.benchmarks.sample_run import run_of
 from tests.harness.process import Kind
 
+pytestmark = pytest.mark.soak
+
 LINEARIZABLE = Case(Mode.LINEARIZABLE, Place.LEADER, 64).name
 STALE = Case(Mode.STALE, Place.LEADER, 64).name
 CURL = Case(Mode.PLAIN, Place.FOLLOWER, 0).name
@@ -55,7 +57,6 @@ def test_the_published_table_has_both_modes_and_names_its_run():
     assert "from commit abc" in table
 
 
-@pytest.mark.soak
 @pytest.mark.skipif(not shutil.which("wrk"), reason="needs wrk")
 def test_each_kind_of_case_is_measured_on_each_server_and_its_data_is_removed(tmp_path):
     cases = ("--case=follower of three, 1 client", "--case=single member, 64", f"--case={CURL}")

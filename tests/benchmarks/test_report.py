@@ -10,6 +10,8 @@ from benchmarks.samples import Row
 from tests.benchmarks.sample_run import PURE, row, run_of
 from tests.harness.process import ROOT
 
+pytestmark = pytest.mark.soak
+
 GET = "GET, 64 conn"
 RUN = run_of(row(GET, "req/s", 30_000, 20_000), row(GET, "p99 ms", 2, 3), build=PURE)
 

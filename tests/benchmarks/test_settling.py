@@ -9,6 +9,8 @@ from benchmarks.settling import is_taking_one
 from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, Member, wait_until
 
+pytestmark = pytest.mark.soak
+
 BEGUN = "I | etcdserver: start to snapshot (applied: 20, lastsnap: 9)\n"
 
 

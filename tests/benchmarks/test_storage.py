@@ -10,6 +10,8 @@ from benchmarks.storage import runner
 from benchmarks.storage.bench import Bench
 from tests.harness.process import Kind, ServerError
 
+pytestmark = pytest.mark.soak
+
 
 def run(directory: Path, *cases: str) -> list[Sample]:
     arguments = ["--server=etcdpy", "--scale=0.0002", "--rounds=1", f"--directory={directory}"]
@@ -22,7 +24,6 @@ def test_storage_cases_replace_the_usual_parts() -> None:
     assert plan.storage == tuple(STORAGE_CASES) == tuple(runner.CASES)
 
 
-@pytest.mark.soak
 @pytest.mark.parametrize(
     ("case", "unit"),
     [

@@ -4,6 +4,8 @@ import pytest
 
 from benchmarks.wrk import Load, parse, pooled_ms
 
+pytestmark = pytest.mark.soak
+
 
 def test_latencies_are_pooled_over_runs() -> None:
     quick = Load(99, 1_000_000, 2_000, 0, {"348": 99})  # 1.02 ** 348 us are 0.98 ms

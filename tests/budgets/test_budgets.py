@@ -16,6 +16,7 @@ ADVICE = (
 )
 
 
+@pytest.mark.slow
 @pytest.mark.interpreted
 def test_each_operation_stays_within_its_budget() -> None:
     words = tied_to_parent([sys.executable, "-m", "tests.budgets", "--json"])

@@ -36,6 +36,7 @@ COMMANDS = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(IS_ROOT and not shutil.which("setpriv"), reason="needs setpriv")
 @pytest.mark.parametrize("place", ["locked", "locked/inner"])
 @pytest.mark.parametrize("command", COMMANDS)

@@ -107,6 +107,7 @@ def on_terminal(one: Member, until: str) -> str:
     return text
 
 
+@pytest.mark.slow
 def test_on_a_terminal_the_line_stands_out(tmp_path: Path) -> None:
     text = on_terminal(Member(Kind.ETCDPY, tmp_path), rf"{READY}.*\n")
     assert re.search(rf"\n\r\n\x1b\[1metcdpy \S+{READY}.*\x1b\[0m", text)
@@ -145,6 +146,7 @@ def test_the_first_screen_of_the_help_has_the_commands_and_ten_flags(tmp_path: P
     assert {"play", "import", "recover", "verify"} <= set(screen.split())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", ["play", "snapshot restore", "backup log", "gateway start"])
 def test_help_takes_a_command(tmp_path: Path, command: str) -> None:
     code, lines = run_to_end(Kind.ETCDPY, tmp_path, "help", *command.split())
@@ -176,6 +178,7 @@ MISTAKES = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("words", MISTAKES)
 def test_a_mistake_gets_a_few_lines_with_its_remedy(tmp_path: Path, words: str) -> None:
     code, lines = run_to_end(Kind.ETCDPY, tmp_path, *words.split())
@@ -203,6 +206,7 @@ def test_a_wrong_initial_cluster_gets_its_remedy(tmp_path: Path, cluster: str, r
         assert remedy in one.log_text().splitlines()[-1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["client", "peer"])
 def test_a_port_in_use_is_reported_once_with_its_flag(tmp_path: Path, kind: str) -> None:
     one = Member(Kind.ETCDPY, tmp_path)
@@ -224,6 +228,7 @@ def test_a_second_member_on_one_directory_says_at_once_what_it_waits_for(member,
 # A member without a quorum
 
 
+@pytest.mark.slow
 def test_the_first_of_three_members_says_why_it_does_not_respond(tmp_path: Path) -> None:
     with Cluster(Kind.ETCDPY, tmp_path, 3, *STEADY) as cluster, ThreadPoolExecutor() as pool:
         first, *others = cluster.all
@@ -246,6 +251,7 @@ def test_the_first_of_three_members_says_why_it_does_not_respond(tmp_path: Path)
         first.wait_for_log("start or reconnect")
 
 
+@pytest.mark.slow
 def test_a_request_waits_out_a_normal_start(tmp_path: Path) -> None:
     with Member(Kind.ETCDPY, tmp_path) as one:
         # It listens for former peers for longer than the request timeout.
@@ -271,6 +277,7 @@ def is_undecided(member: Member) -> bool:
     return "waits to join" in log
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_data", [False, True])
 def test_the_examples_cluster_starts(tmp_path: Path, has_data: bool) -> None:
     block = EXAMPLE.partition("# --- A cluster of three")[2].partition("\n#\n# name:")[2]
@@ -379,6 +386,7 @@ def v2_on_terminal(member: Member, *words: str) -> tuple[int, list[str]]:
     return code, text.splitlines()
 
 
+@pytest.mark.slow
 def test_a_v2_read_points_to_a_key_in_v3(tmp_path: Path) -> None:
     with Member(Kind.ETCDPY, tmp_path) as one:
         assert v2_on_terminal(one.start(), "ls") == (0, [])

@@ -183,6 +183,7 @@ def help_on_terminal(word: str) -> str:
     return run_on_terminal([word], {}, module="etcdpy")[1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("word", ["-h", "help"])
 def test_the_short_help_fits_a_terminal_and_a_pipe_gets_all_flags(word: str, run: Run) -> None:
     *usage, pointer = help_on_terminal(word).splitlines()
@@ -349,6 +350,7 @@ def test_the_default_host_is_an_address_or_none() -> None:
     assert host is None or re.fullmatch(r"\d+\.\d+\.\d+\.\d+", host)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("flag", "redirection"),
     [("--version", ">&-"), ("--version", "2>&-"), ("--help", "<&- >&- 2>&-")],

@@ -57,6 +57,7 @@ def test_a_backup_has_the_format_and_the_data_of_its_source(tmp_path: Path, vers
     assert Contents.of_file(copied.path) == Contents.of_file(original.path)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "version",
     [pytest.param(n, marks=() if n in (1, V3_ALARMS) else pytest.mark.soak) for n in LEVELS],
@@ -77,6 +78,7 @@ def test_the_previous_release_opens_a_recovered_directory(tmp_path: Path, versio
     assert [json_format.MessageToDict(pair) for pair in found.kvs] == expected
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "version",
     [pytest.param(n, marks=() if n in (1, V3_ALARMS) else pytest.mark.soak) for n in LEVELS],
@@ -96,6 +98,7 @@ def test_a_copy_of_any_format_is_forced_with_a_bump(tmp_path: Path, version: int
     assert [json_format.MessageToDict(pair) for pair in found.kvs] == expected
 
 
+@pytest.mark.slow
 def test_the_log_of_an_old_restore_does_not_replace_its_snapshot(tmp_path: Path) -> None:
     saved = str(tmp_path / "saved.db")
     with Member(Kind.ETCDPY, tmp_path / "source") as source:

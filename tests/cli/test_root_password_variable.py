@@ -82,6 +82,7 @@ def test_bitnamis_opt_out_excuses_only_an_empty_password(
         assert opened_by(member, "") == opened
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("password", "options", "error"),
     [

@@ -9,6 +9,8 @@ from tests.harness.ports import free_port
 from tests.harness.process import BareMember, Kind, wait_until
 from tests.harness.secure import Files
 
+pytestmark = pytest.mark.slow
+
 #: What a member, a v2 proxy and a gRPC proxy log once they have accepted their settings.
 STARTED = (" is ready at ", "proxy: using peer urls", "listening for gRPC proxy")
 CERT = "--cert-file={cert} --key-file={key}"

@@ -32,6 +32,7 @@ def test_a_member_that_waits_for_discovery_logs_no_password(tmp_path: Path, logg
     assert "http://ann:********@127.0.0.1" in log
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "words",
     [

@@ -80,6 +80,7 @@ def test_roles_have_permissions_on_keys_prefixes_and_ranges(client, prefix):
         auth.get_role(role)
 
 
+@pytest.mark.slow
 @pytest.mark.etcd_since("3.5")
 def test_users_get_the_access_of_their_roles(launch, connect, tmp_path):
     url = launch("--bcrypt-cost=4").start().client_url

@@ -34,6 +34,7 @@ def silent_url():
         yield f"http://127.0.0.1:{listener.getsockname()[1]}"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("library", FAKES)
 def test_timeouts_end_while_the_time_is_faked(client, connect, silent_url, prefix, library):
     with FAKES[library](), client.watch(prefix) as watch:
@@ -131,6 +132,7 @@ def run_green(code, *arguments):
     assert (result.stdout, result.stderr) == (f"{[1000000] * 4}\n", "")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("library", ["eventlet", pytest.param("gevent", marks=pytest.mark.soak)])
 def test_green_threads_share_a_client(server, prefix, library):
     run_green(GREEN[library] + GREEN_CLIENT, server.client_url, prefix, "", "", "")
@@ -150,6 +152,7 @@ def offers_http_1(context):
     return b"\x08http/1.1" in outgoing.read()
 
 
+@pytest.mark.slow
 def test_an_ssl_context_is_obeyed_and_not_changed(secure, connect, files, tmp_path):  # noqa: F811
     def get(context, url=secure.client_url):
         endpoints = [url]

@@ -260,6 +260,7 @@ def test_wrong_arguments_are_named(client):
         client.lock("a").acquire(blocking=False, timeout=1)
 
 
+@pytest.mark.slow
 @pytest.mark.live
 @pytest.mark.parametrize("recipe", ["lock", "elect"])
 @pytest.mark.needs("etcdctl")

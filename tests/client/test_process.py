@@ -112,6 +112,7 @@ with client.lease(60) as lease, client.lock(sys.argv[2]) as lock:
 """
 
 
+@pytest.mark.slow
 def test_a_forked_child_neither_holds_nor_releases_what_its_parent_holds(server, prefix):
     command = [sys.executable, "-c", FORKS, server.client_url, prefix]
     result = subprocess.run(command, capture_output=True, text=True, check=False)

@@ -16,6 +16,7 @@ from tests.harness.secure import SecureMember
 __all__ = ["files", "mutual", "secure"]
 
 
+@pytest.mark.slow
 def test_a_client_with_a_certificate_and_a_password_is_served(secure, connect, files, mutual):
     address = secure.client_url.removeprefix("https://")
     for endpoint, tls in ((secure.client_url, mutual), (address, {"ssl_context": files.context()})):
@@ -49,6 +50,7 @@ def mount(directory, version, files, pair):
     (directory / "..next").replace(directory / "..data")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("renewal", ["in place", "symlink"])
 def test_a_renewed_certificate_is_used(secure, connect, files, tmp_path, renewal):
     mount(tmp_path, "old", files, files.authority.issue("expired", "client", days=-1))

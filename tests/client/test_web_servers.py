@@ -66,6 +66,7 @@ def run(request, server, prefix):
     return run
 
 
+@pytest.mark.slow
 def test_a_view_continues_in_a_child_and_in_its_child(run):
     program = """
 changes = queue.SimpleQueue()
@@ -114,6 +115,7 @@ in_child(lambda: (len(view), changes.get()))
     assert run(program) == ["1 [b'1']"]
 
 
+@pytest.mark.slow
 def test_a_child_that_a_callback_forks_does_not_repeat_that_callback(run):
     program = """
 done = threading.Event()
@@ -129,6 +131,7 @@ done.wait()
     assert run(program) == ["0 True"]
 
 
+@pytest.mark.slow
 def test_a_child_keeps_the_contents_and_warns_during_an_outage(run, tmp_path):
     program = """
 import logging

@@ -299,6 +299,7 @@ class TestWatch:
             writer.set(f"{prefix}/{i % 7}", str(i))
         assert result(following) == [str(i) for i in range(count)]
 
+    @pytest.mark.slow
     def test_a_watch_from_a_cleared_index_raises(
         self, client: Any, member: Member, prefix: str
     ) -> None:

@@ -53,6 +53,7 @@ def status(response: str) -> int:
 # Bypassing the permission checks
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("method", attacks.METHODS)
 def test_another_spelling_of_a_path_does_not_bypass_permissions(pair: Pair, method: bytes) -> None:
     for target in attacks.ALIASES:
@@ -70,6 +71,7 @@ def test_another_spelling_of_a_path_does_not_bypass_permissions(pair: Pair, meth
             same_response(pair, request(method, target, authorization(BOB)))
 
 
+@pytest.mark.slow
 def test_a_broader_query_does_not_reveal_forbidden_keys(pair: Pair) -> None:
     paths = ("", "/", "/secret", "/_hidden", "/app", "/app/")
     for login, extra in (("", ("/secret/x", "/secret/", "/_hidden/x", "/pub", "/pub/")), (BOB, ())):
@@ -78,6 +80,7 @@ def test_a_broader_query_does_not_reveal_forbidden_keys(pair: Pair) -> None:
                 same_response(pair, Request("GET", f"/v2/keys{path}?{query}", login).data())
 
 
+@pytest.mark.slow
 def test_only_the_first_authorization_header_identifies_the_user(pair: Pair) -> None:
     for name, headers in attacks.NOT_ROOT.items():
         assert status(same_response(pair, request(b"GET", HIDDEN, headers))) == 401, name
@@ -87,6 +90,7 @@ def test_only_the_first_authorization_header_identifies_the_user(pair: Pair) -> 
         assert SECRET in ours, name
 
 
+@pytest.mark.slow
 def test_nearly_correct_credentials_are_rejected(pair: Pair) -> None:
     for login in attacks.NEAR_MISSES:
         data = Request("GET", HIDDEN.decode(), login).data()
@@ -96,6 +100,7 @@ def test_nearly_correct_credentials_are_rejected(pair: Pair) -> None:
             assert status(same_response(pair, data)) == 401, login
 
 
+@pytest.mark.slow
 def test_path_traversal_in_a_user_name_matches_no_user(pair: Pair) -> None:
     """etcd treats such a name as a path, so it can mistake an ordinary key for a user."""
     for login in attacks.TRAVERSALS:
@@ -103,6 +108,7 @@ def test_path_traversal_in_a_user_name_matches_no_user(pair: Pair) -> None:
         assert exchange(pair.etcdpy.client_port, data).status == 401, login
 
 
+@pytest.mark.slow
 def test_auth_errors_do_not_reveal_whether_a_key_or_user_exists(pair: Pair) -> None:
     for login, methods in (("", ("GET", "HEAD", "PUT", "POST", "DELETE")), (BOB, ("GET", "PUT"))):
         for method in methods:
@@ -137,6 +143,7 @@ def test_public_endpoints_expose_no_keys_or_passwords(pair: Pair) -> None:
 # Numbers and bytes
 
 
+@pytest.mark.slow
 def test_unusual_numbers_are_parsed_or_rejected_as_in_etcd(pair: Pair) -> None:
     responses = [status(same_response(pair, data)) for data in attacks.with_numbers()]
     assert {200, 400, 404} <= set(responses) <= {200, 400, 404, 500}
@@ -200,6 +207,7 @@ EXPENSIVE_REQUESTS: dict[str, Callable[[], bytes]] = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", EXPENSIVE_REQUESTS)
 def test_an_expensive_request_is_served_without_blocking_others(pair: Pair, name: str) -> None:
     data = EXPENSIVE_REQUESTS[name]()
@@ -339,6 +347,7 @@ def test_the_peer_port_serves_no_client_requests(pair: Pair) -> None:
 # Changing credentials
 
 
+@pytest.mark.slow
 def test_changing_a_user_invalidates_cached_credentials(pair: Pair) -> None:
     key = "/v2/keys/app/mallory"
 
@@ -361,6 +370,7 @@ def test_changing_a_user_invalidates_cached_credentials(pair: Pair) -> None:
     compare_responses(pair, Request("DELETE", "/v2/auth/users/mallory", ROOT))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("password", ["a\0b", "p" * 72 + "x", "é\u2028\U0001f511", "a:b"])
 def test_each_of_the_first_72_password_bytes_is_significant(pair: Pair, password: str) -> None:
     others = (password[:-1], password + "x", password.partition("\0")[0], password.lower() + "\0")

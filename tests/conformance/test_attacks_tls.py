@@ -118,6 +118,7 @@ def statuses(
     return found
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", SUBJECTS)
 def test_a_common_name_must_match_a_user_name_exactly(both: Both, name: str) -> None:
     subject, user = SUBJECTS[name]
@@ -130,6 +131,7 @@ def test_path_traversal_in_a_common_name_matches_no_user(both: Both, name: str) 
     assert statuses(both, Kind.ETCDPY, TRAVERSALS[name]) == ALLOWED[""]
 
 
+@pytest.mark.slow
 def test_a_valid_certificate_does_not_override_wrong_credentials(both: Both) -> None:
     subject, _ = SUBJECTS["root"]
     for header in ("Basic !", "Basic cm9vdDpubw==", "Bearer x"):

@@ -189,6 +189,7 @@ def _names(one: Any) -> list[str]:
     return [each[one.entity] for each in reported[f"{one.entity}s"]]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_current", [False, True], ids=["0.4.5", "0.5.0"])
 @pytest.mark.filterwarnings("ignore:The 'warn' method is deprecated:DeprecationWarning:etcd")
 @pytest.mark.filterwarnings("ignore::ResourceWarning")

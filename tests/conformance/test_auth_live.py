@@ -16,7 +16,7 @@ from tests.conformance.auth_sides import (
 from tests.conformance.side_by_side import Pair, running_pair
 from tests.harness.reference import Trait, lacks
 
-pytestmark = pytest.mark.live
+pytestmark = [pytest.mark.slow, pytest.mark.live]
 
 SOAK_WORLDS = int(os.environ.get("ETCDPY_SOAK_EXAMPLES", "20"))
 

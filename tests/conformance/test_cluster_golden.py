@@ -24,6 +24,8 @@ from tests.conformance.replay import Player
 from tests.harness.cluster import Cluster, ClusterMember
 from tests.harness.process import Kind
 
+pytestmark = pytest.mark.slow
+
 SCENARIOS = transcript.load()
 ALIASES = ("a", "leader")
 LEADER = pytest.param("leader", marks=pytest.mark.soak)

@@ -132,6 +132,7 @@ def test_healthy_members_report_the_same_status_as_etcd(healthy: Sides) -> None:
     healthy.assert_same_status()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("alias", ["leader", "a"])
 @pytest.mark.parametrize("method", ["HEAD", "PUT", "POST", "DELETE", "OPTIONS", "PATCH"])
 def test_other_http_methods_get_the_same_responses_as_from_etcd(
@@ -172,6 +173,7 @@ def test_rates_are_shown_only_while_there_is_traffic(healthy: Sides, alias: str)
 # Members that fail and recover
 
 
+@pytest.mark.slow
 def test_followers_fail_and_recover(sides: Sides) -> None:
     first = sides.ask("b", "PUT", KEY, VALUE)
     assert first.startswith(f"201 application/json index={FRESH_INDEX + 1} ")
@@ -224,6 +226,7 @@ def _assert_rejected_without_a_quorum(sides: Sides) -> None:
     assert all(f'"cause":"{TIMED_OUT}"' in response for response in responses[2:6])
 
 
+@pytest.mark.slow
 def test_a_leader_fails_and_recovers(sides: Sides) -> None:
     with watching(sides, "a") as arrived:
         sides.each(lambda side: side["leader"].kill())
@@ -280,6 +283,7 @@ def _leader_id(side: Side) -> str | None:
 # Membership changes
 
 
+@pytest.mark.slow
 def test_no_member_is_added_until_all_have_been_connected_for_five_seconds(tmp_path: Path) -> None:
     responses = []
     for kind in (Kind.ETCDPY, Kind.ETCD):  # in turn, or the other's start would use up that time
@@ -292,6 +296,7 @@ def test_no_member_is_added_until_all_have_been_connected_for_five_seconds(tmp_p
     assert ours.startswith("500 ")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("sides", [[KEEP_LEADER]], ids=["steady"], indirect=True)
 def test_a_member_is_added_updated_started_and_removed(sides: Sides) -> None:
     sides.both(lambda side: side.aliases.update(new=side.cluster.add()))

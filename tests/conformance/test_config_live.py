@@ -202,6 +202,7 @@ def invalid_command_lines() -> list[list[str]]:
     return lines
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("stride", [5, pytest.param(1, marks=pytest.mark.soak)])
 def test_invalid_values_get_etcds_error_messages(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, stride: int
@@ -237,6 +238,7 @@ REJECTED_AT_STARTUP = [
 ]
 
 
+@pytest.mark.slow
 def test_invalid_configurations_get_etcds_startup_errors(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

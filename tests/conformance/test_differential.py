@@ -15,10 +15,7 @@ SOAK_SEEDS = int(os.environ.get("ETCDPY_SOAK_EXAMPLES", "20"))
 #: Enough steps to overflow the event history, so that watches on old indexes find it cleared.
 SOAK_STEPS = 4000
 
-pytestmark = [
-    pytest.mark.live,
-    pytest.mark.etcd_3_4,
-]
+pytestmark = [pytest.mark.slow, pytest.mark.live, pytest.mark.etcd_3_4]
 
 
 @pytest.mark.parametrize(

@@ -23,7 +23,7 @@ from tests.harness.ports import free_port
 from tests.harness.process import Kind, Member, wait_until
 from tests.harness.reference import comparable
 
-pytestmark = pytest.mark.live
+pytestmark = [pytest.mark.slow, pytest.mark.live]
 
 KEYS = "/v2/keys"
 SIZE = 3

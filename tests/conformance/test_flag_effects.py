@@ -117,6 +117,7 @@ def secure_member(kind, directory, ca, client, *flags):
     return SecureMember(kind, directory, *flags, tls=client_context(ca, client), has_peer_tls=True)
 
 
+@pytest.mark.slow
 @pytest.mark.etcd_since("3.5")
 def test_the_minimum_version_allowed_hostnames_and_revoked_peers(kind, tmp_path, ca):
     allowed = ca.issue("allowed", "a", dns=("ok.test",))

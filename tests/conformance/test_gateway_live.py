@@ -28,10 +28,7 @@ from tests.harness.process import Kind, Member, tied_to_parent, wait_until
 from tests.harness.reference import in_3_5_wording
 from tests.harness.secure import SecureMember
 
-pytestmark = [
-    pytest.mark.live,
-    pytest.mark.usefixtures("restored_logging"),
-]
+pytestmark = [pytest.mark.slow, pytest.mark.live, pytest.mark.usefixtures("restored_logging")]
 
 OWN = "127.0.0.1:23790"
 #: Lines that only etcd logs: its command line and its systemd notification.

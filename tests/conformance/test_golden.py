@@ -55,6 +55,7 @@ def running(server: str, directory: Path) -> Iterator[Player]:
         yield Player(start_fresh(member).client_port)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("scenario", "server"), CASES)
 def test_scenario(scenario: str, server: str, tmp_path: Path) -> None:
     steps = SCENARIOS[scenario]

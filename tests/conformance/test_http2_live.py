@@ -80,6 +80,7 @@ def test_one_connection_carries_grpc_json_and_v2(client: Http2Client) -> None:
     assert client.call(HEALTH + "Check").body == SERVING
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("method", "path"),
     [

@@ -137,6 +137,7 @@ def test_media_types_are_validated_as_in_etcd(
     assert ours == theirs
 
 
+@pytest.mark.slow
 @parametrize_batched("target", TARGETS)
 @pytest.mark.parametrize("method", [b"POST", b"PUT", b"DELETE", b"HEAD", b"PATCH"])
 @pytest.mark.parametrize("headers", [JSON, b""])

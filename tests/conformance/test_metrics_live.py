@@ -133,6 +133,7 @@ def shape_of(family: Metric) -> set[tuple[str, tuple[str, ...], str]]:
     }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "name",
     ["etcd_http_received_total", "etcd_http_failed_total", "etcd_server_is_leader"],

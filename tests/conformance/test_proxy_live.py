@@ -129,6 +129,7 @@ def test_readonly_mode_matches_etcds_proxy(member: Member, tmp_path: Path) -> No
     assert responses[0] == responses[1]
 
 
+@pytest.mark.slow
 def test_a_member_outage_is_reported_as_by_etcds_proxy(tmp_path: Path) -> None:
     """Compares responses and logs as the member starts and stops, and after a proxy restart."""
     options = ("--proxy-failure-wait", "300", "--proxy-refresh-interval", "200")
@@ -168,6 +169,7 @@ def get(proxy: Member) -> bytes:
     return ask(proxy.client_port, request, is_last=False)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("content", "flags"),
     [

@@ -19,6 +19,8 @@ from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, Member, wait_until
 from tests.harness.secure import Files
 
+pytestmark = pytest.mark.slow
+
 __all__ = ["files", "kind", "member"]
 
 SCENARIOS = transcript.load()

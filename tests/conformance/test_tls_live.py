@@ -100,6 +100,7 @@ def try_once(member: SecureMember, context: ssl.SSLContext, scheme: str = "https
     return Outcome(0, ETCD_ONLY_DETAILS.sub("", reason), match.group(2))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "name", ["good", "no names", "expired", "server only", "any use", "stranger", "revoked", ""]
 )
@@ -183,6 +184,7 @@ def startup_error(kind: Kind, options: list[str], directory: Path) -> tuple[int,
     return code, re.sub(r":\d{4,5}\b", ":PORT", output.rpartition(" | ")[2])
 
 
+@pytest.mark.slow
 def test_invalid_tls_settings_get_etcds_startup_errors(pairs: Pairs, tmp_path: Path) -> None:
     (tmp_path / "x").write_text("no certificate")
     differing = {}

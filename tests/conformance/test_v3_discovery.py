@@ -80,6 +80,7 @@ def short_backoff(monkeypatch, caplog):
     caplog.set_level("INFO", "etcdpy.discovery")
 
 
+@pytest.mark.slow
 def test_members_bootstrap_a_cluster_and_a_late_one_finds_it_full(member, tmp_path):
     put(member, "whole/_config/size", "2")
     with ExitStack() as stack:
@@ -177,6 +178,7 @@ def test_a_member_keeps_waiting_while_the_registry_hangs_and_restarts(
         assert asyncio.run(wait_through_faults(registry)) == f"{OWN},b=http://127.0.0.1:2"
 
 
+@pytest.mark.slow
 def test_a_registry_with_mutual_tls_and_authentication(kind, tmp_path, caplog):
     ca = Authority(tmp_path)
     server = ca.issue("server", "server")

@@ -46,6 +46,7 @@ def wait_for(member: Member, text: str) -> None:
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.etcd_since("3.5")
 def test_the_log_shows_whether_a_member_belongs_to_its_cluster(kind: Kind, tmp_path: Path) -> None:
@@ -109,6 +110,7 @@ class Scripted(Member):
         return [sys.executable, str(script), *super().arguments()[len(self.kind.command()) :]]
 
 
+@pytest.mark.slow
 def test_pidof_and_pgrep_find_a_member_started_as_etcd(tmp_path: Path) -> None:
     with Scripted(Kind.ETCDPY, tmp_path, "--discovery-password=secret") as member:
         process = Path(f"/proc/{member.start().pid}")
@@ -121,6 +123,7 @@ def test_pidof_and_pgrep_find_a_member_started_as_etcd(tmp_path: Path) -> None:
                 assert str(member.pid) in subprocess.check_output(command, text=True).split()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.etcd_since("3.5")
 @pytest.mark.parametrize(

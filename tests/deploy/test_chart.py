@@ -35,6 +35,7 @@ def everything() -> dict[str, dict]:
     return render(EVERYTHING)
 
 
+@pytest.mark.slow
 @needs_helm
 def test_the_values_of_the_guide_set_up_an_encrypted_backup() -> None:
     page = (CHART.parents[2] / "docs/guides/kubernetes.md").read_text()
@@ -46,6 +47,7 @@ def test_the_values_of_the_guide_set_up_an_encrypted_backup() -> None:
     assert [name for name in wanted if f'"{name}"' not in rendered] == []
 
 
+@pytest.mark.slow
 @needs_helm
 def test_the_manifest_is_current() -> None:
     assert MANIFEST.read_text() == render_manifest(), "run `make manifest`"
@@ -70,6 +72,7 @@ def test_the_schema_allows_only_the_listed_values_and_those_of_parents() -> None
     )
 
 
+@pytest.mark.slow
 @needs_helm
 @pytest.mark.parametrize(
     ("values", "reason"),
@@ -102,6 +105,7 @@ def test_unknown_and_contradictory_values_are_rejected(values: dict, reason: str
     assert reason in done.stderr
 
 
+@pytest.mark.slow
 @needs_helm
 def test_the_default_has_a_random_token_and_password_and_no_v2_api() -> None:
     first = render({})
@@ -115,11 +119,13 @@ def test_the_default_has_a_random_token_and_password_and_no_v2_api() -> None:
     assert [*first["Secret-root"]["data"]] == [reference["key"]]
 
 
+@pytest.mark.slow
 @needs_helm
 def test_the_resize_job_is_the_only_job(everything: dict) -> None:
     assert [name for name in everything if name.startswith("Job")] == ["Job-resize"]
 
 
+@pytest.mark.slow
 @needs_helm
 def test_the_pods_need_no_password_if_authentication_is_off() -> None:
     stateful_set = render({"auth": {"rbac": {"create": False}}})["StatefulSet"]
@@ -127,6 +133,7 @@ def test_the_pods_need_no_password_if_authentication_is_off() -> None:
     assert [one["name"] for one in pod_of(stateful_set)["volumes"]] == ["join", "tmp"]
 
 
+@pytest.mark.slow
 @needs_helm
 def test_existing_secrets_replace_the_generated_ones() -> None:
     rbac = {"existingSecret": "mine", "existingSecretPasswordKey": "word"}
@@ -140,6 +147,7 @@ def test_existing_secrets_replace_the_generated_ones() -> None:
     assert password == {"secretKeyRef": {"name": "mine", "key": "word"}}
 
 
+@pytest.mark.slow
 @needs_helm
 def test_scaling_restarts_no_pod_and_can_delete_only_surplus_claims() -> None:
     three = render({})
@@ -154,6 +162,7 @@ def test_scaling_restarts_no_pod_and_can_delete_only_surplus_claims() -> None:
         assert rule["resourceNames"] == [f"data-a-etcdpy-{number}" for number in range(size, 10)]
 
 
+@pytest.mark.slow
 @needs_helm
 def test_every_variable_is_a_setting_and_every_file_is_mounted(everything: dict) -> None:
     settings = {"ETCD_" + field.flag.upper().replace("-", "_") for field in FIELDS}
@@ -173,6 +182,7 @@ def test_every_variable_is_a_setting_and_every_file_is_mounted(everything: dict)
     assert plain == ["ETCD_LISTEN_METRICS_URLS"]
 
 
+@pytest.mark.slow
 @needs_helm
 def test_tls_alone_requires_no_client_certificate() -> None:
     variables = variables_of(render({"auth": {"client": TLS}})["StatefulSet"])
@@ -181,6 +191,7 @@ def test_tls_alone_requires_no_client_certificate() -> None:
     assert variables["ETCD_JOIN"].startswith("http://")
 
 
+@pytest.mark.slow
 @needs_helm
 def test_the_job_reaches_the_client_port_and_is_not_taken_for_a_member(everything: dict) -> None:
     members = everything["StatefulSet"]["spec"]["selector"]["matchLabels"]
@@ -193,6 +204,7 @@ def test_the_job_reaches_the_client_port_and_is_not_taken_for_a_member(everythin
     assert "$(" not in script  # the kubelet would expand it
 
 
+@pytest.mark.slow
 @needs_helm
 def test_all_alerts_select_the_job_of_the_service_monitor(everything: dict) -> None:
     monitor = everything["ServiceMonitor"]["spec"]
@@ -203,6 +215,7 @@ def test_all_alerts_select_the_job_of_the_service_monitor(everything: dict) -> N
     assert jobs == {monitor["endpoints"][0]["relabelings"][0]["replacement"]} == {"stores/a-etcdpy"}
 
 
+@pytest.mark.slow
 @needs_helm
 def test_the_user_id_can_be_left_to_the_platform() -> None:
     objects = render({"omitUserId": True})
@@ -212,6 +225,7 @@ def test_the_user_id_can_be_left_to_the_platform() -> None:
         assert not {"runAsUser", "runAsGroup", "fsGroup"} & context.keys()
 
 
+@pytest.mark.slow
 @needs_helm
 def test_the_resize_job_starts_before_the_secrets_exist(everything: dict) -> None:
     job = everything["Job-resize"]
@@ -220,6 +234,7 @@ def test_the_resize_job_starts_before_the_secrets_exist(everything: dict) -> Non
     assert [one.get("optional") for one in references] == [True, True]
 
 
+@pytest.mark.slow
 @needs_helm
 def test_the_job_takes_labels_and_annotations_but_keeps_its_own() -> None:
     labels = {"team": "a", "app.kubernetes.io/name": "a-etcdpy"}
@@ -236,6 +251,7 @@ def test_the_key_jobs_may_be_empty() -> None:
     assert render({"jobs": None})["Job-resize"] == render({})["Job-resize"]
 
 
+@pytest.mark.slow
 @needs_helm
 def test_the_manual_applies_the_resize_job_alone_first() -> None:
     block = get_block("docs/guides/kubernetes.md", "--show-only").text

@@ -13,6 +13,8 @@ from tests.deploy.chart import needs_helm, pod_of
 from tests.harness.process import ROOT
 from tools.generate_manifest import CHART
 
+pytestmark = pytest.mark.slow
+
 #: The keys that each parent passes to its subchart.
 PARENTS = {
     "APISIX": """

@@ -9,6 +9,8 @@ from tests.deploy.network import Network
 from tests.deploy.statefulset import SECRET, Pod, start_before_dns
 from tools.generate_manifest import MANIFEST
 
+pytestmark = pytest.mark.slow
+
 LOGIN = ("--user", f"root:{SECRET}")
 
 

@@ -11,7 +11,7 @@ import pytest
 
 from tests.deploy.chart import needs_helm, render, run_helm
 
-pytestmark = needs_helm
+pytestmark = [pytest.mark.slow, needs_helm]
 
 LOOKUP = ("--dry-run=server", "--disable-openapi-validation", "--take-ownership")
 STATEFUL_SET = "/apis/apps/v1/namespaces/stores/statefulsets/a-etcdpy"

@@ -19,6 +19,8 @@ from tests.harness.originals import find_original
 from tests.harness.process import ROOT, tied_to_parent
 from tests.harness.secure import Files
 
+pytestmark = pytest.mark.slow
+
 OFF, REBOOTED, SPARE = (f"http://127.0.0.{number}:2379" for number in (2, 3, 4))
 LOCAL = "http://127.0.0.1:2379"
 PAUSED = "http://127.0.0.1:3379"

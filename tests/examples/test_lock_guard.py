@@ -72,6 +72,7 @@ def test_sigkill_ends_the_job(machine: Reader, shell: str, target: str) -> None:
     wait_for_the_end(machine)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fault", ["SIGSTOP", "a renewal that hangs"])
 def test_overdue_renewals_end_the_job(machine: Reader, shell: str, fault: str) -> None:
     # The limit falls once the job is running, so that a slow start cannot exceed it.
@@ -88,6 +89,7 @@ def test_overdue_renewals_end_the_job(machine: Reader, shell: str, fault: str) -
     wait_for_the_end(machine)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "cause", ["SIGTERM", "overdue renewals", "a killed guard", "a killed renewer", "a killed sleep"]
 )
@@ -213,6 +215,7 @@ def test_a_job_of_which_only_a_zombie_is_left_has_ended(shell: str) -> None:
         assert subprocess.check_output([*shell.split(), "-c", line], cwd=FOLDER) == b"ended\n"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("ending", ["wait", "exit 0"])
 def test_a_job_that_was_stopped_is_no_success(machine: Reader, shell: str, ending: str) -> None:
     rejection = """{ echo '{"errorCode":101,'; false; }"""

@@ -19,6 +19,7 @@ pytestmark = MARKS
 FAST_CLOCK = """cut() { echo >> ticks; echo "$(wc -l < ticks).00"; }"""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shell", ["sh -u", "bash"])
 def test_the_script_gives_up_silently_on_a_held_lock(reader: Reader, shell: str) -> None:
     assert reader.cron(f"{shell} lock.sh -n /l echo a -n -w 1").finish() == "a -n -w 1\n"
@@ -70,6 +71,7 @@ def test_the_script_rejects_bad_options(machine: Reader) -> None:
         assert output.endswith("KEY COMMAND...\n2\n"), option
 
 
+@pytest.mark.slow
 def test_the_script_has_another_status_for_an_outage(machine: Reader) -> None:
     machine.define(FAST_CLOCK)
     for option in ("-n", "-w 2"):
@@ -77,6 +79,7 @@ def test_the_script_has_another_status_for_an_outage(machine: Reader) -> None:
         assert output.endswith("lock.sh: the cluster does not respond\n69\n")
 
 
+@pytest.mark.slow
 def test_the_script_does_not_take_its_own_key_for_that_of_another(reader: Reader) -> None:
     reader.define(FAST_CLOCK)
     reader.define('curl() { case $* in *refresh*) return 28; esac; command curl "$@"; }')
@@ -84,6 +87,7 @@ def test_the_script_does_not_take_its_own_key_for_that_of_another(reader: Reader
     assert reader.curl("$raw/") == ""
 
 
+@pytest.mark.slow
 def test_the_script_examples_of_the_guide_skip_the_job(reader: Reader) -> None:
     assert reader.example("echo reporting ||").finish() == "reporting\n"
     reader.curl("-f $raw/locks/report?ttl=3600 -XPUT -d another")
@@ -93,6 +97,7 @@ def test_the_script_examples_of_the_guide_skip_the_job(reader: Reader) -> None:
     assert reader.get("/once/report/2030-01-01")["node"]["ttl"] > 86400
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kills_leader", [False, True])
 @pytest.mark.parametrize("tool", ["script", "etcdctl"])
 def test_one_of_twenty_clients_runs_the_job(machine: Reader, tool: str, kills_leader: bool) -> None:

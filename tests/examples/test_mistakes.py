@@ -1,10 +1,12 @@
 """The member rejects the frequent slips with curl, and the curl guide lists those it cannot see."""
 
+import pytest
+
 from tests.examples.reader import MARKS, URLS, Reader, machine, reader
 
 __all__ = ["machine", "reader"]  # fixtures
 
-pytestmark = MARKS
+pytestmark = [pytest.mark.slow, MARKS]
 
 #: The error code of each command.
 REJECTED = {

@@ -67,6 +67,7 @@ def start_script(reader: Reader, fragment: str, prefix: str = "") -> Process:
     return reader.cron(f"set +e +o pipefail\n{prefix}\n{get_block(PAGE, fragment).text}")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("page", PAGES_WITH_CURL)
 def test_every_request_fails_visibly_while_the_member_is_down(machine: Reader, page: str) -> None:
     commands = list_commands(page)
@@ -89,6 +90,7 @@ def test_a_script_fails_visibly_while_the_member_is_down(machine: Reader, fragme
     assert "Failed to connect" in line
 
 
+@pytest.mark.slow
 def test_a_variable_is_stored_and_read_exactly(reader: Reader) -> None:
     run_commands(reader, CURL_GUIDE, "value=$text")
     assert reader.curl("$raw/sum") == VALUE
@@ -103,11 +105,13 @@ def test_a_variable_is_stored_and_read_exactly(reader: Reader) -> None:
     assert run_commands(reader, CURL_GUIDE, "?after=") == f"workers={ESCAPED}\n"
 
 
+@pytest.mark.slow
 def test_the_readme_stores_a_variable_exactly(reader: Reader) -> None:
     run_commands(reader, "README.md", "value=$text")
     assert reader.curl("$raw/greeting") == VALUE
 
 
+@pytest.mark.slow
 def test_the_pointer_switches_only_to_complete_settings(reader: Reader) -> None:
     write, read = (one for one in list_commands(CURL_GUIDE) if "/db/current" in one)
     reader.put("/db/green/host", "db1")
@@ -118,6 +122,7 @@ def test_the_pointer_switches_only_to_complete_settings(reader: Reader) -> None:
     assert settings == f"host=db2\npassword={ESCAPED}\n"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("action", ["delete", "expire"])
 def test_the_replay_shows_why_a_key_has_disappeared(reader: Reader, action: str) -> None:
     reader.put("/app/db/host", VALUE)
@@ -133,6 +138,7 @@ def test_the_replay_shows_why_a_key_has_disappeared(reader: Reader, action: str)
     assert (removed["action"], removed["node"]["key"]) == (action, "/app/db")
 
 
+@pytest.mark.slow
 def test_a_candidate_may_have_any_address(reader: Reader) -> None:
     script = "".join(list_commands(ELECTION_GUIDE)).replace("ttl=30", "ttl=3600")
     script = script.replace("host-a:8080", QUOTED).replace("host-b:8080", QUOTED)
@@ -140,6 +146,7 @@ def test_a_candidate_may_have_any_address(reader: Reader) -> None:
     assert reader.run(script) == printed.replace("host-a:8080", VALUE)
 
 
+@pytest.mark.slow
 def test_a_key_is_kept_in_a_file_which_outlasts_an_outage(reader: Reader) -> None:
     reader.put("/tls/site.pem", "old")
     # The name of the scripts' folder has quotes here, which would end those of the block.
@@ -159,6 +166,7 @@ def test_a_key_is_kept_in_a_file_which_outlasts_an_outage(reader: Reader) -> Non
     assert script.output().count("reloading") == 2
 
 
+@pytest.mark.slow
 def test_the_registry_and_the_events_carry_any_value(reader: Reader) -> None:
     index = reader.put("/other", "1")
     events = reader.cron(f"follow.sh /services {index}")
@@ -171,6 +179,7 @@ def test_the_registry_and_the_events_carry_any_value(reader: Reader) -> None:
     assert reader.run(decode) == f"a is {VALUE}\n"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("value", [VALUE, "\t<é>\r\n", "a&ttl=5"])
 def test_a_swap_recognizes_its_own_write_of_any_text(reader: Reader, value: str) -> None:
     index = reader.put("/k", "old")
@@ -182,6 +191,7 @@ def test_a_swap_recognizes_its_own_write_of_any_text(reader: Reader, value: str)
     assert reader.cron(f"swap.sh /k {index} old").finish(1) == "conflict\n"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("value", [r"$'\x01'", r"$'\b'", r"$'\xff'", r"$'\xe2\x80\xa8'"])
 def test_a_swap_reports_no_conflict_for_a_value_that_it_cannot_compare(
     reader: Reader, value: str
@@ -202,6 +212,7 @@ def queue(reader: Reader) -> Reader:
     return reader
 
 
+@pytest.mark.slow
 def test_a_worker_gets_each_job_exactly_and_in_order(queue: Reader) -> None:
     name = start_script(queue, "--data-raw", "job=@second").finish().strip().removeprefix("/jobs/")
     assert start_script(queue, "listing=").finish() == ""
@@ -211,12 +222,14 @@ def test_a_worker_gets_each_job_exactly_and_in_order(queue: Reader) -> None:
     assert queue.read("handled") == VALUE + "@second"
 
 
+@pytest.mark.slow
 def test_a_job_stays_if_its_program_fails(queue: Reader) -> None:
     (queue.directory / "broken").touch()
     start_script(queue, "listing=").finish(1)
     assert queue.curl("$raw/jobs/").endswith(f"={ESCAPED}\n")
 
 
+@pytest.mark.slow
 def test_a_job_is_skipped_while_it_runs_and_survives_its_workers_crash(queue: Reader) -> None:
     (queue.directory / "stuck").touch()
     worker = start_script(queue, "listing=", "echo $$ > worker; export TMPDIR=$PWD")

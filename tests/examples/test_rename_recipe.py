@@ -1,12 +1,14 @@
 """The manual's recipe for renaming a v2 directory deletes no key that it has not copied."""
 
+import pytest
+
 from tests.examples.reader import MARKS, Reader, machine, reader
 from tests.style.console_blocks import examples
 from tests.style.files import ROOT
 
 __all__ = ["machine", "reader"]  # fixtures
 
-pytestmark = MARKS
+pytestmark = [pytest.mark.slow, MARKS]
 
 
 def test_it_stops_at_a_hidden_key_and_moves_one_that_is_named(reader: Reader) -> None:

@@ -18,6 +18,7 @@ pytestmark = MARKS
 ODD_NAME = "/deploy#42?a&b +%41[1-2]{c,d}*\\c'é\t\n"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shell", ["sh", "LC_ALL=C.UTF-8 bash"])
 def test_any_name_means_that_key(reader: Reader, shell: str) -> None:
     index = reader.put("/deploy", "untouched")
@@ -41,12 +42,14 @@ def test_any_name_means_that_key(reader: Reader, shell: str) -> None:
     assert reader.curl("$raw/deploy") == "untouched"
 
 
+@pytest.mark.slow
 def test_a_name_needs_no_first_slash_and_cannot_lead_to_another_key(reader: Reader) -> None:
     listing = reader.cron("lock.sh l curl -s http://127.0.0.1:2379/v2/raw/").finish()
     assert listing.startswith("l=")
     assert '"errorCode":209' in reader.cron("! lock.sh /a/../l true").finish()
 
 
+@pytest.mark.slow
 def test_a_mirror_repeats_a_failed_command_even_after_a_restart(reader: Reader) -> None:
     reader.put("/d/a", "1")
     first = reader.cron("mirror.sh /d file sh -c 'echo failed; false'")
@@ -59,6 +62,7 @@ def test_a_mirror_repeats_a_failed_command_even_after_a_restart(reader: Reader) 
     assert second.output() == "a=1\na=2\n"
 
 
+@pytest.mark.slow
 def test_a_mirror_writes_the_target_of_a_link(reader: Reader) -> None:
     link = reader.directory / "link"
     link.symlink_to("target")
@@ -74,6 +78,7 @@ def test_a_mirror_replaces_only_a_regular_file(machine: Reader) -> None:
     assert machine.cron(line).finish(status=1).endswith("/pipe is not a regular file\n")
 
 
+@pytest.mark.slow
 def test_a_missing_directory_does_not_empty_a_file(reader: Reader) -> None:
     (reader.directory / "file").write_text("precious\n")
     mirror = reader.cron("mirror.sh /d file sh -c 'echo reloaded; cat file'")
@@ -87,6 +92,7 @@ def test_a_missing_directory_does_not_empty_a_file(reader: Reader) -> None:
     reader.wait_for_file("file", "")
 
 
+@pytest.mark.slow
 def test_an_empty_registry_is_mirrored(reader: Reader) -> None:
     reader.curl("-f $keys/empty -XPUT -d dir=true")
     (reader.directory / "stale").write_text("a=gone\n")
@@ -96,6 +102,7 @@ def test_an_empty_registry_is_mirrored(reader: Reader) -> None:
     reader.wait_for_file("new", "")
 
 
+@pytest.mark.slow
 def test_a_registration_keeps_no_other_address_alive(reader: Reader) -> None:
     reader.cron("register.sh /web/a ours")
     wait_until(lambda: "node" in reader.get("/web/a"), DEADLINE_S, "the registration")
@@ -104,6 +111,7 @@ def test_a_registration_keeps_no_other_address_alive(reader: Reader) -> None:
     assert reader.curl("$raw/web/a") == "ours"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shell", ["sh -u", "bash"])
 def test_a_stopped_registration_removes_only_its_own_address(reader: Reader, shell: str) -> None:
     reader.define("sleep() { touch asleep; exec env sleep 600; }")
@@ -119,6 +127,7 @@ def test_a_stopped_registration_removes_only_its_own_address(reader: Reader, she
         assert reader.get("/web/a").get("node", {}).get("value", "") == other
 
 
+@pytest.mark.slow
 def test_a_registration_that_is_stopped_as_its_pause_begins_leaves_no_process(
     reader: Reader,
 ) -> None:
@@ -130,6 +139,7 @@ def test_a_registration_that_is_stopped_as_its_pause_begins_leaves_no_process(
     wait_until(lambda: not reader.is_running("sleep"), DEADLINE_S, "the end of the pause")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shell", ["sh", "bash"])
 def test_a_stopped_registration_ends_a_pause_that_misses_sigterm(
     reader: Reader, shell: str

@@ -5,6 +5,8 @@ import pytest
 from etcdpy.cluster.peers.frames import Frame, FrameDecoder, FrameEncoder, FrameKind
 from tests.harness.acceptor_stream import AcceptorStream
 
+pytestmark = pytest.mark.soak
+
 SEED = 0x1234
 HEAD = b"HTTP/1.1 101 Switching Protocols\r\nUpgrade: etcdpy-peer\r\nX-Etcdpy-Stream: 1234\r\n\r\n"
 MESSAGE = (FrameKind.MESSAGES, b"m" * 300)

@@ -11,6 +11,8 @@ from tests.harness.deadlines import DEADLINE_S
 from tests.harness.plugin import ORIGINAL_FIRST
 from tests.harness.process import Kind, wait_until
 
+pytestmark = pytest.mark.soak
+
 pytest_plugins = ("tests.harness.plugin",)
 
 FAST = ("--heartbeat-interval", "50", "--election-timeout", "500")

@@ -11,6 +11,8 @@ import pytest
 from tests.harness.commands import ETCDCTL
 from tests.harness.deadlines import DEADLINE_S
 
+pytestmark = pytest.mark.soak
+
 
 def test_a_command_gets_its_variables_and_returns_its_output_and_status():
     variables = os.environ | {"ETCDCTL_API": "2"}

@@ -3,7 +3,11 @@
 import asyncio
 from contextvars import ContextVar
 
+import pytest
+
 from tests.harness.containers import measure
+
+pytestmark = pytest.mark.soak
 
 _LEFT_BY_A_LIBRARY = ContextVar("left")
 

@@ -14,6 +14,8 @@ from tests.harness.links import Links, between, isolation
 from tests.harness.plugin import ORIGINAL_FIRST
 from tests.harness.process import wait_until
 
+pytestmark = pytest.mark.soak
+
 pytest_plugins = ("tests.harness.plugin",)
 
 #: Neither a stall nor the one-way cut may cause an election before a write is done.
@@ -73,7 +75,6 @@ def test_a_one_way_cut_does_not_affect_the_other_links(cluster: Cluster) -> None
     wait_until(lambda: shows(unreachable, "2"), DEADLINE_S, "the write after the cut")
 
 
-@pytest.mark.soak
 def test_slow_and_lossy_links_still_carry_everything(cluster: Cluster) -> None:
     assert cluster.links is not None
     all_names = names(cluster.members)

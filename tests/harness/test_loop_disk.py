@@ -13,6 +13,8 @@ from tests.harness.deadlines import DEADLINE_S
 from tests.harness.loop_disk import LoopDisk, LoopDiskError, open_or_skip
 from tests.harness.process import ROOT, wait_until
 
+pytestmark = pytest.mark.soak
+
 DATA = bytes(range(256)) * 400
 DIES_WHILE_FROZEN = """
 import os, pathlib, sys

@@ -6,6 +6,8 @@ import pytest
 
 from tests.harness.originals import find_original, preferring
 
+pytestmark = pytest.mark.soak
+
 
 def test_our_programs_are_skipped(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     texts = {

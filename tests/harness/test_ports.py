@@ -22,6 +22,8 @@ from tests.harness.ports import (
 )
 from tests.harness.process import ROOT, wait_until
 
+pytestmark = pytest.mark.soak
+
 PORTS = ports_to_listen_at(read_ephemeral())
 HOLDER = """
 import sys

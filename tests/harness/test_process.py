@@ -22,6 +22,8 @@ from tests.harness.process import (
     wait_until,
 )
 
+pytestmark = pytest.mark.soak
+
 HEAD = """
 import subprocess, sys
 from pathlib import Path

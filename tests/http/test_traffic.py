@@ -91,6 +91,7 @@ def test_invalid_requests_are_not_counted(server: ServerThread) -> None:
     assert not seen.failed
 
 
+@pytest.mark.slow
 def test_watches_are_counted_separately_and_rejected_ones_as_failures(server: ServerThread) -> None:
     put = [("PUT", "/v2/keys/a", {"value": "1"})] * 1100
     first = ("GET", "/v2/keys/a?wait=true&waitIndex=1100", None)

@@ -16,6 +16,8 @@ from tests.mvcc.twins import (
     run,
 )
 
+pytestmark = pytest.mark.slow
+
 SEEDS = 200 if SOAK_FACTOR == 1 else 500 * SOAK_FACTOR
 SEEDS_AT_ONCE = 100
 TINY_LIMITS = {

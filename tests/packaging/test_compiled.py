@@ -53,6 +53,7 @@ def test_no_plain_class_has_a_compiled_base() -> None:
     ]
 
 
+@pytest.mark.slow
 def test_an_isolated_build_installs_every_library_whose_types_mypyc_needs(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -139,6 +140,7 @@ def test_the_compilers_fit_the_cpus_and_the_memory(
     assert script["_count_jobs"](tmp_path) == jobs
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(not CAN_COMPILE, reason="needs a C compiler and the Python headers")
 def test_a_wheel_has_a_working_loader_for_each_module(tmp_path: Path) -> None:
     """Two of the loaders share a binary, and two cannot, because their names are equal."""
@@ -171,6 +173,7 @@ def test_a_wheel_has_a_working_loader_for_each_module(tmp_path: Path) -> None:
     assert result.returncode == 0, result.stdout + result.stderr
 
 
+@pytest.mark.soak
 def test_mypyc_accepts_the_source(tmp_path: Path) -> None:
     """`make check` cannot tell: mypyc checks modules in another order, and has rules of its own.
 

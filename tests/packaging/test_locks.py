@@ -15,10 +15,13 @@ import pytest
 from tests.harness.deadlines import LONG_DEADLINE_S
 from tests.harness.process import ROOT
 
-pytestmark = pytest.mark.skipif(
-    not shutil.which("make") or (sys.platform, platform.machine()) != ("linux", "x86_64"),
-    reason="needs make on x86-64 Linux",
-)
+pytestmark = [
+    pytest.mark.soak,
+    pytest.mark.skipif(
+        not shutil.which("make") or (sys.platform, platform.machine()) != ("linux", "x86_64"),
+        reason="needs make on x86-64 Linux",
+    ),
+]
 
 _PYPROJECT = '[project]\ndependencies = ["cipher", "wrapper"]\noptional-dependencies.s3 = []\n'
 _LOCKS = {

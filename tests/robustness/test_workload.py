@@ -17,6 +17,8 @@ from tests.robustness.checker import Timeline
 from tests.robustness.writes import Writes
 from tests.sizes.draws import Padding
 
+pytestmark = pytest.mark.slow
+
 NOTIFY = "--experimental-watch-progress-notify-interval=100ms"
 TRAFFIC = Traffic(writes=partial(Writes, pad=Padding(0.1, 4096).apply))
 #: A run lasts until it has had each of these outcomes so often.

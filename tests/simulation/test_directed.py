@@ -17,6 +17,8 @@ from tests.simulation.plan import Plan
 from tests.simulation.rollbacks import old_copy_and_lagging_member, rolled_back_disks
 from tests.simulation.run import run
 
+pytestmark = pytest.mark.slow
+
 #: The seeds to try where few reveal the defect. A change to elections can move them.
 SEEDS: dict[Callable[[int], Plan], range] = {rolled_back_disks: range(22, 100)}
 

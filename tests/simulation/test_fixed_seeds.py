@@ -10,11 +10,13 @@ from tests.simulation.run import run
 from tests.simulation.whole.launch import find_violation
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [39, 66, 154, 555, 613, 785, 1181, 1214, 1732, 1791])
 def test_a_seed_of_the_cores_that_once_failed(seed):
     assert not do(Job(seed, ACTIONS_MIN, 0)).violation
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [29, 50, 179, 277, 316, 574, 91007])
 def test_a_seed_of_whole_members_that_once_failed(seed):
     assert not find_violation(str(seed))

@@ -121,6 +121,7 @@ def test_an_index_does_not_go_back_in_real_time() -> None:
         check_indexes(history.operations())
 
 
+@pytest.mark.slow
 def test_both_checks_agree_with_trying_all_orders() -> None:
     """All three methods give the same verdict on small random histories, valid or corrupted."""
     verdicts = []

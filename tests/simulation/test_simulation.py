@@ -29,6 +29,7 @@ def run_seeds() -> set[str]:
     return seen
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("voter_count", [1, 2, 4, pytest.param(7, marks=pytest.mark.soak)])
 @pytest.mark.parametrize("seed", [0, pytest.param(1, marks=pytest.mark.soak)])
 def test_no_invariant_is_violated_in_clusters_of_unusual_size(voter_count: int, seed: int) -> None:
@@ -37,6 +38,7 @@ def test_no_invariant_is_violated_in_clusters_of_unusual_size(voter_count: int, 
     assert violation is None, f"{repeat}: {violation}"
 
 
+@pytest.mark.soak
 def test_the_same_seed_gives_the_same_trace() -> None:
     """This holds in another process too, where sets of strings have a different order."""
     seeds = (3, 14)
@@ -58,10 +60,12 @@ def test_the_same_seed_gives_the_same_trace() -> None:
     assert done.stdout.split() == digests
 
 
+@pytest.mark.slow
 def test_different_seeds_give_different_traces() -> None:
     assert run(draw_plan(1, 300)).trace.digest() != run(draw_plan(2, 300)).trace.digest()
 
 
+@pytest.mark.slow
 def test_a_subset_of_a_plan_is_a_valid_plan() -> None:
     """Shrinking relies on this."""
     plan = draw_plan(5, 600)
@@ -70,6 +74,7 @@ def test_a_subset_of_a_plan_is_a_valid_plan() -> None:
     assert run(plan, ()).violation is None
 
 
+@pytest.mark.soak
 def test_rare_events_happen_within_a_few_seeds() -> None:
     assert run_seeds() >= {
         "crashes in a write",
@@ -94,6 +99,7 @@ def test_no_invariant_is_violated_in_a_cluster_that_begins_old() -> None:
     assert result.counts["clusters that begin old"] == 1
 
 
+@pytest.mark.slow
 def test_damaged_files_lose_no_write() -> None:
     seen: set[str] = set()
     for seed in range(LOST_DISK_SEEDS):

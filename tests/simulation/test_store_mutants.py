@@ -7,6 +7,7 @@ from tests.simulation.mutants.harness import MUTANTS, sabotaged
 from tests.simulation.mutants.store import check_durable_end, check_torn_writes
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", [name for name in MUTANTS if name.startswith("durable end: ")])
 def test_a_mutant_of_the_durable_end_is_caught(name: str) -> None:
     with sabotaged(MUTANTS[name]), pytest.raises((AssertionError, FatalError)):

@@ -171,6 +171,7 @@ def test_entries_near_the_size_thresholds_survive(seed: int) -> None:
     restart_from_a_new_snapshot(member)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("examples", [20, pytest.param(60, marks=pytest.mark.soak)])
 def test_random_histories(examples: int) -> None:
     chosen = settings(max_examples=examples, stateful_step_count=30)

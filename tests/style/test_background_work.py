@@ -7,6 +7,8 @@ that `run_on_loop` runs. Anything else needs an owner that reads its result, and
 import ast
 from collections import Counter
 
+import pytest
+
 from tests.style.files import name_of, nodes_of, python_files
 
 #: These return a future that hides its exception, or they bypass the supervision.
@@ -81,6 +83,7 @@ def called(node: ast.AST) -> str:
     return "Runner" if is_runner else name
 
 
+@pytest.mark.slow
 def test_each_task_and_future_is_supervised_or_has_an_owner() -> None:
     found = Counter(
         name_of(path).removeprefix("etcdpy/")

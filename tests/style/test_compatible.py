@@ -17,6 +17,8 @@ from tools.compatible.__main__ import ALLOWED, main
 from tools.compatible.project import drop_imports, follow_moves
 from tools.compatible.results import Results, find_problems, read_allowed
 
+pytestmark = pytest.mark.soak
+
 CHANGELOG = ROOT / "CHANGELOG.md"
 MOVES = {
     "etcdpy.store.wal": "etcdpy.store.wal.writer",

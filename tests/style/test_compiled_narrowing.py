@@ -10,8 +10,12 @@ import subprocess
 import sys
 from collections.abc import Iterator
 
+import pytest
+
 from tests.harness.compiled_modules import compiled_patterns
 from tests.style.files import ROOT
+
+pytestmark = pytest.mark.slow
 
 EXAMPLE = """
 class Poller:

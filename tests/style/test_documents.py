@@ -125,6 +125,7 @@ def test_a_link_leads_to_a_file_of_the_project(path: Path) -> None:
         assert (path.parent / link).exists(), link
 
 
+@pytest.mark.slow
 def test_nothing_names_a_folder_of_one_machine() -> None:
     found = {
         name_of(path): match.group()

@@ -4,7 +4,11 @@ import ast
 import re
 from collections.abc import Iterator
 
+import pytest
+
 from tests.style.files import ROOT, nodes_of, python_files
+
+pytestmark = pytest.mark.slow
 
 #: Their messages are for Python programmers.
 PYTHON_API = ("__init__.py", "client/", "server/embedded/", "testing/")

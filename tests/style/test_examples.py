@@ -131,6 +131,7 @@ class Shell:
         return sorted(found) == sorted(wanted) if self.has_background else found == wanted
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "path",
     [

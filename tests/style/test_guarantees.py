@@ -6,14 +6,12 @@ from importlib import import_module
 from tests.harness.process import Kind
 from tests.simulation.whole.launch import QUICK_SCENARIOS
 from tests.style.files import ROOT
-from tests.tiers import costs
-from tests.tiers.selection import Tier, choose
 
 _PAGE = ROOT / "docs/reference/guarantees.md"
 _EVIDENCE = ROOT / "docs/internals/evidence.md"
 _SCENARIOS = "simulation/whole/directed/"
 #: With one of these markers, `make test` leaves a test out, at least on some machines.
-_LEFT_OUT = {"soak", "acceptance", "live", "needs", "skip", "skipif", "xfail"}
+_LEFT_OUT = {"slow", "soak", "acceptance", "live", "needs", "skip", "skipif", "xfail"}
 #: A module that skips tests itself, or uses these helpers, may need root or another program.
 _MAY_SKIP = re.compile(r"pytest\.skip\(|importorskip|\b(loop_disk|pid_one|tests\.deploy)\b")
 
@@ -39,8 +37,6 @@ def _is_quick(path: str, function: str) -> bool:
     if path.startswith(_SCENARIOS):
         return f"{name.removeprefix(_SCENARIOS)}.{function}" in QUICK_SCENARIOS
     if path.startswith(("acceptance/", "deploy/")):
-        return False
-    if not choose(f"tests/{path}::{function}", [None], Tier.QUICK, costs.read()):
         return False
     if _MAY_SKIP.search((ROOT / "tests" / path).read_text()):
         return False

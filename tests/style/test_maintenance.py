@@ -13,6 +13,8 @@ from tests.harness.ports import free_port
 from tests.style.files import ROOT, prose_files
 from tools import audit, set_version
 
+pytestmark = pytest.mark.soak
+
 TODAY = date(2031, 2, 3)
 PYPROJECT = """
 [project]

@@ -117,6 +117,7 @@ def checkout(tmp_path: Path) -> Iterator[Machine]:
     machine.close()
 
 
+@pytest.mark.slow
 def test_make_cluster_stops_with_the_error_of_a_member_that_cannot_start(checkout: Machine) -> None:
     other = checkout.serve("exec etcdpy")
     output = checkout.start("! timeout 60 make cluster", has_defaults=False).finish()
@@ -129,6 +130,7 @@ def test_make_cluster_stops_with_the_error_of_a_member_that_cannot_start(checkou
     checkout.start("make cluster", has_defaults=False).wait_for("ready at")
 
 
+@pytest.mark.slow
 def test_make_cluster_says_how_to_restart_a_member_that_exits(checkout: Machine) -> None:
     cluster = checkout.start("ETCD_LOG_LEVEL=error make cluster", has_defaults=False)
     urls = "http://127.0.0.1:2379 http://127.0.0.1:22379 http://127.0.0.1:32379"
@@ -159,6 +161,7 @@ def wait_for_leader(cluster: Process, candidates: set[str]) -> str:
     return leaders[-1]
 
 
+@pytest.mark.slow
 def test_make_cluster_names_each_leader_and_says_when_there_is_none(checkout: Machine) -> None:
     # A proxy of the user's must not get the requests for the members.
     cluster = checkout.start("http_proxy=http://127.0.0.1:3128 make cluster", has_defaults=False)
@@ -177,6 +180,7 @@ def test_make_cluster_names_each_leader_and_says_when_there_is_none(checkout: Ma
     wait_until(is_leader_lost, LONG_DEADLINE_S, "the leader to step down")
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(shutil.which("curl") is None, reason="curl is not on PATH")
 @pytest.mark.parametrize("victim", ["infra1", "infra2", "infra3"])
 def test_the_readmes_commands_work_whichever_member_is_killed(
@@ -196,6 +200,7 @@ def test_the_readmes_commands_work_whichever_member_is_killed(
     assert set(results_by_member.values()) == {"blue"}
 
 
+@pytest.mark.slow
 def test_a_member_of_make_cluster_that_loses_its_data_repairs_itself(checkout: Machine) -> None:
     # The cluster may have been created by two members, and without --auto-repair.
     command = "ETCD_AUTO_REPAIR=false ETCD_IF_EMPTY=new make cluster ARGS='infra1 infra2'"
@@ -218,6 +223,7 @@ def test_a_member_of_make_cluster_that_loses_its_data_repairs_itself(checkout: M
     assert checkout.run(read) == "a\nkept\n"
 
 
+@pytest.mark.slow
 def test_new_members_of_make_cluster_name_the_one_that_they_wait_for(checkout: Machine) -> None:
     first = checkout.start("make cluster ARGS=infra1", has_defaults=False)
     first.wait_for("etcdpy1.log) is not ready: ")
@@ -226,12 +232,14 @@ def test_new_members_of_make_cluster_name_the_one_that_they_wait_for(checkout: M
     first.wait_for("ready at")
 
 
+@pytest.mark.slow
 def test_make_cluster_works_on_macos(checkout: Machine) -> None:
     site = macos.environment(checkout.directory / "site")["PYTHONPATH"]
     command = f"PYTHONPATH={site}:{ROOT} make cluster"
     checkout.start(command, has_defaults=False).wait_for("ready at")
 
 
+@pytest.mark.slow
 def test_a_line_of_the_procfile_may_begin_with_a_variable(checkout: Machine) -> None:
     line = "a: ETCD_NAME=a etcdpy --listen-client-urls {0} --advertise-client-urls {0}"
     line = line.format("http://127.0.0.1:2379") + " --listen-peer-urls http://127.0.0.1:12380"
@@ -240,6 +248,7 @@ def test_a_line_of_the_procfile_may_begin_with_a_variable(checkout: Machine) -> 
     assert (checkout.directory / "a.etcd").exists()
 
 
+@pytest.mark.slow
 def test_the_members_have_the_same_keys(tmp_path: Path) -> None:
     """The test uses other ports, because those of the Procfile may be in use."""
     ports: defaultdict[str, int] = defaultdict(free_port)

@@ -1,4 +1,4 @@
-"""`make` finds a suitable Python, and `make test` runs one tier on it."""
+"""`make` finds a suitable Python, and `make test` runs on it."""
 
 import os
 import re
@@ -32,7 +32,7 @@ def commands(directory: Path, found: str, *words: str) -> str:
     (project / "pyproject.toml").touch()
     (project / "setup.py").touch()
     # When the tests run under make, its variables are in the environment too.
-    given = ("MAKE", "PYTHON", "ARGS", "JOBS", "COMPILED", "TIER")
+    given = ("MAKE", "PYTHON", "ARGS", "JOBS", "COMPILED")
     inherited = {k: v for k, v in os.environ.items() if not k.startswith(given)}
     return subprocess.run(
         ["make", "--dry-run", "test", *words],
@@ -49,10 +49,6 @@ def test_other_pythons_on_the_path_are_not_used(tmp_path: Path) -> None:
     output = commands(tmp_path, OTHER)
     assert output.count("-m pytest") == 1
     assert ".venv-" not in output
-
-
-def test_arguments_do_not_change_the_tier(tmp_path: Path) -> None:
-    assert "--tier quick tests/tree" in commands(tmp_path, "", "ARGS=tests/tree")
 
 
 def test_a_selected_python_gets_its_own_environment(tmp_path: Path) -> None:

@@ -5,6 +5,8 @@ import-linter checks the import rules, in `make check`.
 
 import ast
 
+import pytest
+
 from tests.style.files import CODE, name_of, python_files, statements_of, tree_of
 
 #: A function fits on a screen.
@@ -18,6 +20,7 @@ def length(function: Function) -> int:
     return function.end_lineno - function.lineno + 1
 
 
+@pytest.mark.slow
 def test_no_function_is_long() -> None:
     too_long = {
         f"{name_of(path)}:{node.lineno} {node.name}": length(node)

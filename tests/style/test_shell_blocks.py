@@ -215,6 +215,7 @@ def test_two_members_start_side_by_side(machine: Machine, default: str, other: s
     assert '"true"' in machine.run("curl -s http://127.0.0.1:12379/health")
 
 
+@pytest.mark.slow
 @runs("docs/start/faq.md", block="--listen-client-urls http://10.0.1.10:2379,")
 def test_a_member_listens_on_its_own_address_too(machine: Machine, block: str) -> None:
     machine.serve(block)
@@ -264,6 +265,7 @@ def test_a_running_cluster_is_imported(
     assert '"Count" : 1\n' in machine.run(check)
 
 
+@pytest.mark.slow
 @runs("docs/guides/secure.md", block="--auth-token jwt")
 def test_a_member_issues_json_web_tokens(machine: Machine, block: str) -> None:
     machine.serve(f"export ETCD_BCRYPT_COST=4\n{block}")
@@ -398,6 +400,7 @@ def test_a_directory_of_etcd_is_imported(machine: Machine, plan: str, block: str
     assert "value 360" in machine.run("etcdctl --user root:rootpw get /app/0")
 
 
+@pytest.mark.slow
 @runs("docs/guides/bootstrap.md", block="/new?size=3")
 def test_a_discovery_url_is_generated(machine: Machine, block: str) -> None:
     machine.serve(f"etcdpy --discovery-service {FIRST_HOST.replace('10.0.1.10', '10.0.2.20')}")
@@ -501,6 +504,7 @@ def test_the_runbooks_show_a_certificate_and_probe_a_peer(
     assert settings.read_text() == "10.0.1.11:2380,10.0.1.22:2380"
 
 
+@pytest.mark.slow
 @runs("docs/guides/observe.md", start="--enable-log-rotation", change="/config/local/log")
 def test_the_log_is_configured(machine: Machine, start: str, change: str) -> None:
     machine.start(start).wait_for(READY, machine.directory / "etcdpy.log")

@@ -17,6 +17,8 @@ from tests.server.console.browser import PHONE, chromium, pages
 from tests.style.console_blocks import examples
 from tests.style.files import ROOT
 
+pytestmark = pytest.mark.soak
+
 __all__ = ["chromium", "pages"]  # fixtures
 
 

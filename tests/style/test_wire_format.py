@@ -41,6 +41,7 @@ def test_generated_files_are_current() -> None:
     assert marked <= set(generated), "remove the files that are no longer generated"
 
 
+@pytest.mark.slow
 def test_no_raw_tags_outside_pb() -> None:
     found = []
     for path in python_files("etcdpy"):

@@ -41,6 +41,7 @@ def test_a_paused_member_responds_only_after_resume(etcd_cluster: EtcdCluster) -
     assert client.get("/a").value == b"1"
 
 
+@pytest.mark.slow
 @pytest.mark.etcd(client_certs=True, users={"alice": "a"})
 def test_all_members_can_be_restarted_one_by_one(etcd_cluster: EtcdCluster) -> None:
     etcd_cluster.client.put("/a", "1")
@@ -84,6 +85,7 @@ def ids_of_voters(cluster: EtcdCluster) -> dict[str, int]:
     return {one.name: one.id for one in listed if not one.is_learner}
 
 
+@pytest.mark.slow
 @pytest.mark.etcd(users={"alice": "a"}, snapshot_count=5)
 def test_a_wiped_leader_and_a_damaged_member_return_with_all_data_under_new_ids(
     etcd_cluster: EtcdCluster,

@@ -10,6 +10,8 @@ import pytest
 
 from tests.testing.runs import run_pytest
 
+pytestmark = pytest.mark.slow
+
 
 def run_suite(tmp_path: Path, single_count: int, cluster_count: int) -> tuple[dict, dict]:
     """Return what the process holds after half of the tests, and after all of them."""

@@ -89,6 +89,7 @@ print(Event(at="2020-01-01T00:00:00", day="2020-01-01").at.year)
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "frozen",
     [

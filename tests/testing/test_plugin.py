@@ -9,6 +9,8 @@ from tests.acceptance.environment import python_with
 from tests.harness.wheel import wheel  # noqa: F401 - a fixture
 from tests.testing.runs import library_block, python_blocks, run_pytest, user_environment
 
+pytestmark = pytest.mark.slow
+
 UNUSED = """
 import sys
 

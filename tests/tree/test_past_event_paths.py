@@ -29,6 +29,7 @@ def job_path(number, depth):
     return b"/1/jobs/%d/%d" % (number % 3, number) + b"/state" * depth
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("depth", [0, 3])
 @pytest.mark.parametrize(
     "seed", [0, *(pytest.param(n, marks=pytest.mark.soak) for n in range(1, 30))]

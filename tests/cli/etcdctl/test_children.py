@@ -30,6 +30,7 @@ def exec_watch(program, member, *words):
     return Running(program, [member.client_url], "exec-watch", "--after-index=1", *words, api="2")
 
 
+@pytest.mark.slow
 @BOTH
 @pytest.mark.parametrize(
     ("starter", "variable"),

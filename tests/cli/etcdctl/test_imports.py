@@ -3,6 +3,7 @@
 from graphlib import TopologicalSorter
 
 import grimp
+import pytest
 
 from etcdpy.cli.etcdctl import etcdutl
 from etcdpy.cli.etcdctl.commands import dispatch
@@ -10,6 +11,7 @@ from etcdpy.cli.etcdctl.parsing.command_table import COMMANDS
 from tests.style.files import ROOT
 
 
+@pytest.mark.slow
 def test_there_is_no_import_cycle_even_inside_functions() -> None:
     graph = grimp.build_graph("etcdpy", cache_dir=None)
     modules = graph.find_descendants("etcdpy.cli.etcdctl")

@@ -55,6 +55,7 @@ def wait_for_end(pids):
     wait_until(lambda: not any(map(is_running, pids)), DEADLINE_S, "the job has ended")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("send", [os.kill, os.killpg])
 def test_the_job_ends_while_a_killed_etcdctl_still_has_the_lock(send, ctl):
     name = send.__name__

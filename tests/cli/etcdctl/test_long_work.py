@@ -65,6 +65,7 @@ def revision_of(member: Member) -> int:
     return int(found["header"]["revision"])
 
 
+@pytest.mark.slow
 def test_a_watch_resumes_where_it_stopped(member: Member, tmp_path: Path) -> None:
     state = tmp_path / "state"
     args = ("watch", "--prefix", "w/")

@@ -56,6 +56,7 @@ def test_saved_https_endpoints_count_like_a_ca_file(member: Member, login: dict[
     assert REFUSAL in etcdctl(member, "get a", login | FOR_TLS)[1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("words", "environ"),
     [("--user=root:x", LOGIN | FOR_TLS), ("--user=", LOGIN | FOR_TLS), ("", LOGIN), ("", FOR_TLS)],
@@ -75,6 +76,7 @@ def test_a_contexts_login_is_judged_by_that_context(member: Member, tmp_path: Pa
     assert etcdctl(member, "get a --context=test", home | LOGIN | FOR_TLS)[0] == 0
 
 
+@pytest.mark.slow
 def test_an_import_refuses_it_too(member: Member, tmp_path: Path) -> None:
     words = [*commands.ETCDPY, "import", member.client_url, f"--data-dir={tmp_path}/new"]
     assert REFUSAL in run(member, words, LOGIN | FOR_TLS)[1]

@@ -168,6 +168,7 @@ def test_every_signal_that_would_end_lock_goes_to_the_command(ctl, start):
         assert ctl("count", "door/") == "1\n"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("send", "number"), [(os.kill, SIGTERM), (os.killpg, signal.SIGHUP)])
 def test_the_lock_covers_the_child_of_a_killed_shell(send, number, ctl, start, tmp_path):
     work = tmp_path / "work.sh"
@@ -313,6 +314,7 @@ def test_the_lock_covers_the_children_of_a_command_that_has_exited(status, ctl, 
     assert ctl("count", "door/") == "0\n"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("number", [SIGTERM, SIGINT])  # a shell's `&` makes `sleep` ignore SIGINT
 def test_children_that_were_stopped_are_no_success(number, ctl, start):
     words = ("lock", "--ttl=600", "door", "--", "sh", "-c", "sleep 600 & echo $!")

@@ -115,6 +115,7 @@ def test_an_import_fails_if_it_leaves_a_key_with_a_ttl_as_it_is(v2, flags):
     assert v2("get", "/timed/key") == "live\n"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("output", ["simple", "json"])
 @pytest.mark.parametrize("edit", ["", "\n"], ids=["streamed", "parsed"])
 def test_a_leased_key_comes_back_with_a_lease(v2, v3, tmp_path, output, edit):
@@ -198,6 +199,7 @@ def test_an_oversized_value_is_refused_before_it_is_read(failed_import, tmp_path
     assert peak_bytes < 30 * MIB
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "text",
     [

@@ -59,6 +59,7 @@ def new(tmp_path: Path) -> Path:
     return tmp_path / "new"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("release", ["3.6.14", "3.7.1"])
 @pytest.mark.parametrize("is_replayed", [False, pytest.param(True, marks=pytest.mark.soak)])
 def test_a_killed_etcd_3_6_or_3_7_is_imported_completely(tmp_path, release, is_replayed):
@@ -327,6 +328,7 @@ def test_members_that_import_different_positions_form_different_clusters(old, tm
     assert member_ids("later alone") == alone
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("stride", [17, pytest.param(1, marks=pytest.mark.soak)])
 def test_an_interrupted_import_never_starts_with_part_of_the_data(old, stride):
     def run(files):

@@ -149,6 +149,7 @@ def contents(tree: Tree) -> Iterator[object]:
             yield without_ttls(render_event(event))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_snapshot", [False, True])
 def test_the_rebuilt_store_is_what_etcd_served(source: Source, has_snapshot: bool) -> None:
     start = max(source.snapshots) if has_snapshot else 0
@@ -176,6 +177,7 @@ def mutate(data: bytes, rng: random.Random) -> bytes:
     return data[:at] + inserted + data[at + rng.choice([0, 1, 1, 7, len(data)]) :]
 
 
+@pytest.mark.slow
 def test_damage_raises_only_value_errors(source: Source) -> None:
     rng = random.Random(2)
     data = source.snapshots[min(source.snapshots)]

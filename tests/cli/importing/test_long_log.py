@@ -91,6 +91,7 @@ def test_more_of_the_log_is_read_if_the_newest_snap_file_is_damaged(tmp_path, lo
     assert names == {b"%d" % index for index in range(first, LAST, 2)}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(30))
 def test_a_part_of_the_log_equals_the_end_of_the_whole(tmp_path, seed):
     """Later leaders overwrite entries on both sides of the place where the reading begins."""

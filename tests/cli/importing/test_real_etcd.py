@@ -22,7 +22,7 @@ from tests.harness.deadlines import DEADLINE_S, scaled
 from tests.harness.originals import find_original, preferring, version_of
 from tests.harness.process import Kind, Member, wait_until
 
-pytestmark = pytest.mark.live
+pytestmark = [pytest.mark.slow, pytest.mark.live]
 soak = pytest.mark.soak
 
 

@@ -10,7 +10,6 @@ import pytest
 
 import etcdpy
 from tests.cli.init.commands import files_in
-from tools.mutants import switch
 
 SOURCES = Path(etcdpy.__file__).parents[1]
 MOUNTS = """
@@ -52,8 +51,6 @@ class Machine:
             "PYTHONPATH": str(SOURCES),
             "HOME": "home",
         }
-        if switch.VARIABLE in os.environ:  # or no mutant would reach the command
-            environment[switch.VARIABLE] = os.environ[switch.VARIABLE]
         command = [*self.enter(), *words]
         done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
         return done.returncode, done.stdout + done.stderr

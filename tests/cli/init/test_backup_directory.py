@@ -40,6 +40,7 @@ def read_unit_setting(name):
     return " ".join(re.findall(rf"(?m)^{name}=(.*)", _UNIT.read_text())).split()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("state", "cause"), [("failing", "not connected"), ("hanging", "does not respond")]
 )
@@ -54,6 +55,7 @@ def test_a_setting_is_installed_beside_a_dead_share(machine, run_beside, state, 
     run_beside(state, "uninstall", "--delete-data")
 
 
+@pytest.mark.slow
 def test_systemd_is_reloaded_only_for_a_changed_unit(machine):
     """A reload waits 90 s for a hanging share in /etc/fstab."""
     machine.install("prod/db1")
@@ -71,17 +73,20 @@ def test_systemd_is_reloaded_only_for_a_changed_unit(machine):
     assert commands.read_text() == "daemon-reload\n" * 2
 
 
+@pytest.mark.slow
 def test_a_known_directory_that_is_missing_gets_a_warning(machine):
     machine.install("prod/db1")
     Path("backup").resolve().rmdir()
     assert "Warning: the backup's directory /opt/backup is missing" in machine.install("prod/db1")
 
 
+@pytest.mark.slow
 def test_a_new_url_must_work(machine, run_beside):
     assert "mount it on every machine" in run_beside("failing", "install", "prod/db1", code=1)
     assert not machine.settings.exists()
 
 
+@pytest.mark.slow
 def test_only_the_url_that_the_member_gets_is_checked(machine):
     machine.install("prod/db1")
     append(machine.settings, "ETCD_BACKUP_URL=s3://bucket/prefix")
@@ -89,6 +94,7 @@ def test_only_the_url_that_the_member_gets_is_checked(machine):
     assert "/opt/backup is missing" not in machine.install("prod/db1")
 
 
+@pytest.mark.slow
 def test_a_unit_that_names_the_share_is_refused_until_init_replaces_it(machine, run_beside):
     for path in (_UNIT, _UNIT.parent / ".generated" / _UNIT.name):
         sandbox = "ProtectSystem=strict\nReadWritePaths=-/opt/backup"
@@ -101,6 +107,7 @@ def test_a_unit_that_names_the_share_is_refused_until_init_replaces_it(machine, 
     assert "ReadWritePaths" not in run_beside("failing", "install", "prod/db1")
 
 
+@pytest.mark.slow
 def test_a_drop_in_that_names_the_share_is_refused_until_it_is_reset(machine, run_beside):
     machine.install("prod/db1")
     write_drop_in(machine, "override.conf", 'ReadWritePaths = /var/log \\\n  "-/opt/backup/"')
@@ -111,6 +118,7 @@ def test_a_drop_in_that_names_the_share_is_refused_until_it_is_reset(machine, ru
     run_beside("failing", "install", "prod/db1")
 
 
+@pytest.mark.slow
 def test_other_writable_paths_are_no_obstacle(machine, run_beside):
     machine.install("prod/db1")
     write_drop_in(machine, "override.conf", "ReadWritePaths=/opt /etc/passwd -/opt/later")

@@ -20,6 +20,7 @@ def install_copy(machine):
     return machine.install("db1")
 
 
+@pytest.mark.slow
 def test_the_check_follows_the_addresses_until_it_is_turned_off(machine):
     init("prod", "--mail-to", "ops@example.com, root", "--accept", "backup,learner")
     assert "Wrote /etc/cron.d/etcdpy." in install_copy(machine)
@@ -64,6 +65,7 @@ def test_the_check_in_a_folder_of_release_1_is_kept(tmp_path, monkeypatch):
     assert "prod/mail.json is invalid" in try_init("prod")[1]
 
 
+@pytest.mark.slow
 def test_a_folder_without_the_check_leaves_it_and_uninstall_removes_it(machine):
     init("prod", "--mail-to=root")
     install_copy(machine)
@@ -75,6 +77,7 @@ def test_a_folder_without_the_check_leaves_it_and_uninstall_removes_it(machine):
     assert (INSTALLED in machine.files, Path("db1").exists()) == (False, False)
 
 
+@pytest.mark.slow
 def test_an_operators_own_file_stays(machine):
     (machine.root / "etc/cron.d").mkdir()
     (machine.root / "etc" / INSTALLED).write_text("# mine\n")
@@ -87,6 +90,7 @@ def test_an_operators_own_file_stays(machine):
     assert machine.files[INSTALLED] == b"# mine\n"
 
 
+@pytest.mark.slow
 def test_a_machine_that_cannot_report_gets_a_warning_in_every_run(machine):
     if any(shutil.which(one, path="/usr/sbin:/usr/bin") for one in ("cron", "crond", "sendmail")):
         pytest.skip("needs a machine without cron and sendmail")

@@ -83,6 +83,7 @@ def test_a_second_run_changes_nothing(folder):
         assert files_in(folder) == before
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("word", "address", "listened"),
     [
@@ -254,6 +255,7 @@ def test_the_ca_is_replaced_as_the_runbook_says(folder):
     assert handshake(folder / "db/ca.pem", folder / "db/member", "db") == "member"
 
 
+@pytest.mark.slow
 def test_a_run_that_is_interrupted_at_any_file_is_completed_by_the_next(folder, monkeypatch):
     words = ("db", "--client-cert-auth")
     replace = Path.replace

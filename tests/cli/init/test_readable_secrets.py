@@ -2,6 +2,10 @@
 
 import subprocess
 
+import pytest
+
+pytestmark = pytest.mark.slow
+
 
 def test_readable_secrets_get_a_warning_whose_remedy_works(machine):
     subprocess.run(["sh", "-ec", "cp -r prod/db1 'a b'; chmod -R a+rX 'a b'"], check=True)

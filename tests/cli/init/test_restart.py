@@ -18,6 +18,8 @@ from tests.harness.deadlines import LONG_DEADLINE_S
 from tests.harness.process import tied_to_parent, wait_until
 from tests.harness.releases import PREVIOUS, unpack_release
 
+pytestmark = pytest.mark.slow
+
 CRASH = "ETCD_KEY_FILE=/etc/etcdpy/ca.pem"
 SERVES = "Restarted: the member serves."
 IDLE = "Nothing to do: the member serves."

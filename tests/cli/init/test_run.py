@@ -57,6 +57,7 @@ def printed_commands(output):
     return "".join(line for line in output.splitlines(keepends=True) if line.startswith("  "))
 
 
+@pytest.mark.slow
 def test_the_printed_commands_give_a_cluster_that_repairs_itself():
     commands = printed_commands(init("my trial", *LOOPBACK, "--backup-url=backup", "--client=app"))
     output = shell(f"""{commands}
@@ -75,11 +76,13 @@ def test_the_printed_commands_give_a_cluster_that_repairs_itself():
     assert '"user":"root"' in Path("my trial/127.0.0.1/audit.log").read_text()
 
 
+@pytest.mark.slow
 def test_the_trial_of_the_manual():
     trial = get_block("docs/start/production-cluster.md", "init trial").text
     assert '"value":"hello"' in shell(trial)
 
 
+@pytest.mark.slow
 def test_the_user_of_the_manual_can_run_the_election_and_the_lock_of_the_curl_guide():
     page = "docs/start/production-cluster.md"
     add_user = get_block(page, "user add").text
@@ -135,6 +138,7 @@ def test_the_upgrade_guides_first_block_names_what_the_previous_release_needs():
     assert re.findall("TO DO: give (.*) a password", needy) == ["no one"]
 
 
+@pytest.mark.slow
 def test_the_line_for_cron_prints_only_problems(tmp_path):
     init("prod", *LOOPBACK, "--mail-to=root", "--accept=disk")  # the disk here may be nearly full
     table = Path("prod", LOOPBACK[0], "etcdpy.cron").read_text()
@@ -156,6 +160,7 @@ def test_the_line_for_cron_prints_only_problems(tmp_path):
     assert "[member]" in output
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("order", ["1 3 2", "2 1 3"])
 def test_the_keys_of_a_single_member_come_along_in_any_order_of_starts(order):
     init("trial", *LOOPBACK, "--client-cert-auth")

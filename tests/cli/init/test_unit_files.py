@@ -4,6 +4,8 @@ import re
 
 import pytest
 
+pytestmark = pytest.mark.slow
+
 OWN = "ETCD_DATA_DIR=/var/own"
 
 

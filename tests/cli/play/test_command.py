@@ -70,6 +70,7 @@ def test_everything_listens_on_loopback(shared: Play) -> None:
     assert hosts == ["127.0.0.1"] * 7  # the page, and two ports for each member
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", ["play/kill", "v3/kv/put"])
 @pytest.mark.parametrize(
     ("headers", "status"),
@@ -90,6 +91,7 @@ def test_other_origins_and_host_names_cannot_send_control_requests(
     assert "kvs" not in shared.send("v3/kv/range", key)[1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("path", "body", "status"),
     [

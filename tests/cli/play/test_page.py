@@ -8,6 +8,8 @@ import pytest
 from tests.cli.play.playing import CONSOLE, Play, eventually
 from tests.server.console.browser import DESKTOP, PHONE, Pages, screenshot
 
+pytestmark = pytest.mark.slow
+
 if TYPE_CHECKING:
     from playwright.sync_api import Locator, Page
 

@@ -52,6 +52,7 @@ def stopped(request, tmp_path_factory):
     return member
 
 
+@pytest.mark.slow
 def test_a_recovery_that_is_killed_at_any_step_can_be_repeated(stopped, tmp_path):
     path = tmp_path / "data"
     revisions = set()

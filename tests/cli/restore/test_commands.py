@@ -58,6 +58,7 @@ def hash_of(member: Member) -> int:
     return found["HashKV"]["hash"]
 
 
+@pytest.mark.slow
 def test_the_listing_shows_ranges_gaps_size_and_encryption(tmp_path: Path) -> None:
     (tmp_path / "key").write_text("k" * 32)
     key = read_key_file(str(tmp_path / "key"))
@@ -184,6 +185,7 @@ def test_members_restored_to_different_moments_reject_each_other(tmp_path: Path)
             member.wait_for_log("cluster ID mismatch", deadline_s=DEADLINE_S)
 
 
+@pytest.mark.slow
 def test_a_member_is_restored_to_a_point_in_time_from_its_own_backup(tmp_path: Path) -> None:
     (tmp_path / "key").write_text("k" * 32)
     url = tmp_path / "backup"

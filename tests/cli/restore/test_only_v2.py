@@ -88,6 +88,7 @@ def test_the_revision_of_deleted_v3_keys_is_shown(source: Source, text: str) -> 
     assert "revision 3" in shown or " 1-3 " in shown
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("text", ["restore backup", "snapshot restore missing.db"])
 def test_a_restore_mentions_only_the_variables_that_it_ignores(tmp_path: Path, text: str) -> None:
     _, output, errors = etcdpy(tmp_path, *text.split(), ETCD_DATA_DIR="new", ETCD_NAMEE="a")
@@ -96,12 +97,14 @@ def test_a_restore_mentions_only_the_variables_that_it_ignores(tmp_path: Path, t
     assert (tmp_path / "new").exists()
 
 
+@pytest.mark.slow
 def test_a_dry_run_does_not_mention_the_directory_that_it_does_not_create(tmp_path: Path) -> None:
     code, output, errors = etcdpy(tmp_path, "restore", "backup", "--dry-run")
     assert (code, errors) == (0, "")
     assert "default.etcd" not in output
 
 
+@pytest.mark.slow
 def test_a_restore_names_the_default_directory(tmp_path: Path) -> None:
     _, output, _ = etcdpy(tmp_path, "restore", "backup")
     assert f"Restored the state at {END} into default.etcd\n" in output

@@ -130,6 +130,7 @@ def app(member, api, capsys):
     return App(member, api, capsys)
 
 
+@pytest.mark.slow
 @both_apis
 def test_sign_ups_after_a_loop_do_not_hide_a_directory(app):
     settings = numbered("config/", 5)
@@ -148,6 +149,7 @@ def test_sign_ups_after_a_loop_do_not_hide_a_directory(app):
     assert "40 added, 0 changed, 5 unchanged, 0 skipped" in app.undo()
 
 
+@pytest.mark.slow
 @both_apis
 def test_hosts_that_come_and_go_do_not_make_a_loop_a_queue(app):
     hosts = numbered("hosts/", 40)
@@ -165,6 +167,7 @@ def test_hosts_that_come_and_go_do_not_make_a_loop_a_queue(app):
     assert output.count("--") == output.count("--all") == 1
 
 
+@pytest.mark.slow
 @both_apis
 def test_hosts_that_come_and_go_have_no_line_for_their_deleted_directory(app):
     app.put("hosts/a hosts/b hosts/c")
@@ -180,6 +183,7 @@ def test_hosts_that_come_and_go_have_no_line_for_their_deleted_directory(app):
     assert app.get("hosts/a hosts/b hosts/c hosts/1") == ["old", "old", "old", ""]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("api", [3])
 def test_transfers_beside_a_deployment_stay_whole(app):
     app.put("a b c d bank/x bank/y bank/z")
@@ -192,6 +196,7 @@ def test_transfers_beside_a_deployment_stay_whole(app):
     assert app.get("a d bank/x bank/y bank/z") == ["old", "old", "1", "3", "4"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("api", [3])
 def test_jobs_that_a_compared_txn_has_finished_stay_finished(app):
     app.put("a z done jobs/1 jobs/2")
@@ -203,6 +208,7 @@ def test_jobs_that_a_compared_txn_has_finished_stay_finished(app):
     assert "2 added, 0 changed, 2 unchanged, 0 skipped" in app.undo_all("--all")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("api", [3])
 def test_a_bad_apply_is_undone_only_in_its_namespace(app):
     app.root = "/registry"
@@ -214,6 +220,7 @@ def test_a_bad_apply_is_undone_only_in_its_namespace(app):
     assert app.get("services/web/a secrets/bank/a") == ["old", "new"]
 
 
+@pytest.mark.slow
 @both_apis
 @pytest.mark.parametrize("key_count", [4, 20])
 def test_neither_an_undo_nor_its_accident_is_listed_afterwards(app, key_count):
@@ -230,6 +237,7 @@ def test_a_large_compared_batch_is_listed(app):
     assert "11 changed" in app.undo()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("api", [3])
 def test_the_small_last_batch_of_an_import_is_listed_too(app):
     names = numbered("", 14).split()
@@ -242,6 +250,7 @@ def test_the_small_last_batch_of_an_import_is_listed_too(app):
     assert app.get(" ".join(names)) == ["old"] * 14
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("api", [3])
 def test_a_range_with_only_compared_txns_is_an_accident(app):
     app.put("a b c d")
@@ -254,6 +263,7 @@ def test_a_range_with_only_compared_txns_is_an_accident(app):
     assert "0 to change" in app.ctl(*words, f"{first}..{app.position()}")
 
 
+@pytest.mark.slow
 @both_apis
 def test_deleted_keys_that_now_have_defaults_are_listed_until_they_are_restored(app):
     app.put("dir/a dir/b dir/c")
@@ -268,6 +278,7 @@ def test_deleted_keys_that_now_have_defaults_are_listed_until_they_are_restored(
     assert not any("--deleted" in words for *_, words in app.listed())
 
 
+@pytest.mark.slow
 @both_apis
 @pytest.mark.parametrize(("default", "count"), [("old", 4), ("default", 6)])
 def test_a_loop_over_keys_and_a_directory_is_listed_when_they_have_defaults(app, default, count):
@@ -279,6 +290,7 @@ def test_a_loop_over_keys_and_a_directory_is_listed_when_they_have_defaults(app,
     assert app.get("a b c dir/x e f") == ["old"] * 6
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("api", [2])
 def test_a_loop_over_keys_and_a_directory_with_ttls_is_listed(app):
     app.ctl("mkdir", "@/dir", "--ttl=9000")
@@ -324,6 +336,7 @@ def test_runs_that_change_nothing_do_not_crowd_out_an_accident(app):
     assert [one[:2] for one in app.listed("--accidents=1")] == [(2, "/real/")]
 
 
+@pytest.mark.slow
 @both_apis
 def test_the_list_says_what_it_leaves_out(app):
     keys = " ".join(f"{number:02}/a" for number in range(12))
@@ -335,6 +348,7 @@ def test_the_list_says_what_it_leaves_out(app):
     assert "left out" not in app.log("--accidents=6").err
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("api", [3])
 def test_the_count_omits_keys_that_the_command_skips(app):
     ended = app.lease()
@@ -349,6 +363,7 @@ def test_the_count_omits_keys_that_the_command_skips(app):
     assert "2 added, 0 changed, 0 unchanged, 3 skipped" in app.undo()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("api", [2])
 def test_the_state_at_an_index_repairs_a_shortened_ttl(app):
     app.put("a b", "old", "--ttl=2592000")
@@ -359,6 +374,7 @@ def test_the_state_at_an_index_repairs_a_shortened_ttl(app):
     assert "0 to change" in app.ctl(*words)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("api", [2])
 def test_settings_return_and_finished_jobs_do_not(app):
     settings = " ".join(f"config/{number}" for number in range(5))
@@ -373,6 +389,7 @@ def test_settings_return_and_finished_jobs_do_not(app):
     assert (app.get(settings), app.get(" ".join(jobs[:14]))) == (["old"] * 5, [""] * 14)
 
 
+@pytest.mark.slow
 @both_apis
 def test_a_key_returns_with_the_value_that_was_deleted(app):
     app.put("tmp db")
@@ -383,6 +400,7 @@ def test_a_key_returns_with_the_value_that_was_deleted(app):
     assert app.get("tmp db") == ["old", "new"]
 
 
+@pytest.mark.slow
 @both_apis
 def test_a_released_lock_stays_released_unless_all_is_given(app):
     app.put("a b c d e")
@@ -395,6 +413,7 @@ def test_a_released_lock_stays_released_unless_all_is_given(app):
     assert app.get("lock") == ["held"]
 
 
+@pytest.mark.slow
 @both_apis
 def test_a_range_with_only_leased_keys_is_an_accident(app):
     app.put("a b c", "old", "--ttl=9000" if app.api == 2 else f"--lease={app.lease()}")
@@ -402,6 +421,7 @@ def test_a_range_with_only_leased_keys_is_an_accident(app):
     assert "3 added" in app.undo_all()
 
 
+@pytest.mark.slow
 @both_apis
 def test_locks_stay_released_if_others_were_taken_meanwhile(app):
     limit = "--ttl=9000" if app.api == 2 else f"--lease={app.lease()}"
@@ -412,6 +432,7 @@ def test_locks_stay_released_if_others_were_taken_meanwhile(app):
     assert "0 to add, 0 to change, 0 unchanged, 4 skipped" in app.undo_all()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("api", [2])
 def test_a_range_with_only_compared_keys_is_an_accident(app):
     app.put("a b c")
@@ -420,6 +441,7 @@ def test_a_range_with_only_compared_keys_is_an_accident(app):
     assert "3 added" in app.undo_all()
 
 
+@pytest.mark.slow
 @both_apis
 def test_later_temporary_keys_do_not_make_a_loop_a_queue(app):
     app.put("a b c")
@@ -431,6 +453,7 @@ def test_later_temporary_keys_do_not_make_a_loop_a_queue(app):
     assert "3 added" in app.ctl("restore", "@/", "--from", app.url, "--deleted", span)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("api", [2])
 def test_a_range_in_which_jobs_come_and_go_is_no_accident(app):
     jobs = [f"{number:020}" for number in range(7)]
@@ -441,6 +464,7 @@ def test_a_range_in_which_jobs_come_and_go_is_no_accident(app):
     assert "0 to add, 0 to change, 0 unchanged, 6 skipped" in app.undo_all()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("api", [3])
 def test_a_loop_in_one_namespace_leaves_out_the_deletions_in_another(app):
     app.root = "/registry/pods"
@@ -450,6 +474,7 @@ def test_a_loop_in_one_namespace_leaves_out_the_deletions_in_another(app):
     assert app.get("shop/a shop/b other/a") == ["old", "old", ""]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("api", [3])
 def test_the_lock_of_a_closed_session_does_not_return(app):
     lease = app.lease()
@@ -461,6 +486,7 @@ def test_the_lock_of_a_closed_session_does_not_return(app):
     assert "1 added, 0 changed, 0 unchanged, 1 skipped" in app.undo_all("--without-lease", "--all")
 
 
+@pytest.mark.slow
 @both_apis
 def test_a_key_that_its_owner_has_deleted_since_stays_deleted(app):
     app.put("dir/a dir/b dir/done dir/again")
@@ -471,6 +497,7 @@ def test_a_key_that_its_owner_has_deleted_since_stays_deleted(app):
     assert app.get("dir/a dir/done dir/again") == ["old", "", ""]
 
 
+@pytest.mark.slow
 @both_apis
 def test_overwritten_values_return_and_later_writes_stay(app):
     app.put("config/a config/b config/c config/d counter token")
@@ -485,6 +512,7 @@ def test_overwritten_values_return_and_later_writes_stay(app):
     assert app.get("config/d counter") == ["old", "later"]
 
 
+@pytest.mark.slow
 @both_apis
 @pytest.mark.parametrize("is_deletion", [False, True])
 @pytest.mark.parametrize("strays", ["primary", "primary hosts/a"])
@@ -501,6 +529,7 @@ def test_the_likeliest_command_leaves_single_changes_beside_a_loop(app, is_delet
     assert (app.get(settings), app.get(strays)) == (["old"] * 20, intended)
 
 
+@pytest.mark.slow
 @both_apis
 def test_a_loop_over_directories_is_one_accident(app):
     keys = " ".join(f"{number:02}/{name}" for number in range(12) for name in "abc")
@@ -511,6 +540,7 @@ def test_a_loop_over_directories_is_one_accident(app):
     assert app.get(keys) == ["old"] * 36
 
 
+@pytest.mark.slow
 @both_apis
 def test_the_range_in_the_row_of_a_run_restores_all_of_it(app):
     keys = " ".join(map(str, range(15)))
@@ -520,6 +550,7 @@ def test_the_range_in_the_row_of_a_run_restores_all_of_it(app):
     assert "15 added" in app.ctl("restore", "@/", "--from", app.url, "--deleted", span)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("api", [3])
 def test_a_compared_txn_beside_a_loop_over_leased_keys_stays_whole(app):
     app.put("hosts/a hosts/b hosts/c", "old", f"--lease={app.lease()}")
@@ -532,6 +563,7 @@ def test_a_compared_txn_beside_a_loop_over_leased_keys_stays_whole(app):
     assert app.get("hosts/job result") == ["", "done"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("api", [2])
 @pytest.mark.parametrize("ttl_s", [600, 1])
 def test_a_directory_with_a_wrong_ttl_is_permanent_again(app, ttl_s):
@@ -544,6 +576,7 @@ def test_a_directory_with_a_wrong_ttl_is_permanent_again(app, ttl_s):
     assert app.get("dir/a dir/deep/b") == ["old", "old"]
 
 
+@pytest.mark.slow
 @both_apis
 @pytest.mark.parametrize("name", ["a\tb\udcff'\"$%\\*\n", "*"])
 def test_the_command_runs_as_printed(app, name):
@@ -553,6 +586,7 @@ def test_the_command_runs_as_printed(app, name):
     assert app.get(name) == ["old"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("api", [3])
 def test_a_prefix_may_begin_with_a_dash(app):
     app.ctl("put", "--", "-key", "old")

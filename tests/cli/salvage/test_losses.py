@@ -57,6 +57,7 @@ HARMLESS: dict[str, Callable[[Path], object]] = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("damage", HARMLESS)
 def test_damage_to_data_that_has_another_copy_loses_nothing(
     scripted: Original, directory: Path, damage: str

@@ -12,6 +12,8 @@ from tests.cli.salvage.checking import Contents, salvage
 from tests.cli.salvage.workload import Original, split_log
 from tests.integration.storage.damage import Damage
 
+pytestmark = pytest.mark.slow
+
 Capture = pytest.CaptureFixture[str]
 KINDS = ("*.segment", "*.snapshot", "*.versions", "*.index", "etcdpy.*", "log.end")
 

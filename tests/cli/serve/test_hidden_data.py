@@ -43,6 +43,7 @@ class FileMember(Member):
         return status == 200
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("ignored", "key"),
     [

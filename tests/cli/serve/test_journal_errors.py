@@ -10,6 +10,8 @@ import pytest
 from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import ROOT
 
+pytestmark = pytest.mark.slow
+
 MEMBER = (
     "--listen-client-urls=unix://client:1",
     "--advertise-client-urls=unix://client:1",

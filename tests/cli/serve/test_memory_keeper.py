@@ -152,6 +152,7 @@ def test_the_heap_is_trimmed_when_the_data_shrinks(process):
     assert process.trims == [STEP_BYTES, 150 * MIB - STEP_BYTES]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_slow", [False, True])
 def test_only_a_slow_collection_freezes_and_a_full_one_frees_that_too(monkeypatch, is_slow):
     monkeypatch.setattr(garbage_collector._Collector, "has_frozen", False)

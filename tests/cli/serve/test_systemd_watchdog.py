@@ -18,6 +18,7 @@ from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import ALONE, ROOT, tied_to_parent
 
 pytestmark = [
+    pytest.mark.slow,
     pytest.mark.skipif(sys.platform != "linux", reason="systemd needs Linux"),
 ]
 

@@ -242,6 +242,7 @@ def test_stored_directories_of_old_formats(tmp_path, version, size):
     assert (code, [str(file) in err for file in damaged]) == (1, [True, True])
 
 
+@pytest.mark.slow
 def test_quiet_prints_only_problems_even_if_the_replay_logs(path):
     for file in files_of(path, ".snapshot")[:-1]:
         file.unlink()

@@ -52,6 +52,7 @@ CASES: dict[str, tuple[Callable[[Path], object], bool, str]] = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", CASES)
 def test_the_remedy_says_whether_the_member_starts(
     scripted: Original, tmp_path: Path, name: str

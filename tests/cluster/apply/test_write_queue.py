@@ -53,6 +53,7 @@ def test_small_writes_pass_large_ones_which_are_limited_by_size() -> None:
     assert count_timely(small) == len(small)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_slow_at_first", [True, False])
 def test_the_window_grows_with_the_round_trip(is_slow_at_first: bool) -> None:
     member = Member(rate=100_000, delay_s=0.2 if is_slow_at_first else STEP_S)

@@ -157,6 +157,7 @@ class NamedMember(ClusterMember):
         return self.names.private(*super().arguments())
 
 
+@pytest.mark.slow
 def test_a_member_rejoins_while_the_first_name_server_is_down(tmp_path) -> None:
     with (
         NameServer(tmp_path) as names,

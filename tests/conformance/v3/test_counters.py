@@ -21,6 +21,8 @@ from tests.conformance.v3.player import Player
 from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, Member, ServerError, wait_until
 
+pytestmark = pytest.mark.slow
+
 #: The short names of the counters. Those of gRPC follow the method, as in `Put started`.
 NAMES = {
     **{f"etcd_mvcc_{name}_total": name for name in ("range", "put", "delete", "txn")},

@@ -36,6 +36,7 @@ def member(
         yield one.start()
 
 
+@pytest.mark.slow
 def test_keys_are_set_shown_and_removed(member: Member) -> None:
     ctl(member, "del", "--prefix", "")
     assert ctl(member, "put", "foo", "bar") == "OK\n"
@@ -48,6 +49,7 @@ def test_keys_are_set_shown_and_removed(member: Member) -> None:
     assert ctl(member, "get", "foo") == ""
 
 
+@pytest.mark.slow
 def test_a_transaction_and_a_compaction(member: Member) -> None:
     ctl(member, "put", "lock", "me")
     lines = 'value("lock") = "me"\n\nput lock you\nget lock\n\nget lock\n\n'
@@ -83,6 +85,7 @@ def test_each_api_has_keys_of_its_own(member: Member) -> None:
     assert ctl(member, "get", key) == f"{key}\n3\n"
 
 
+@pytest.mark.slow
 def test_a_write_to_one_member_is_visible_on_all(three: Cluster) -> None:
     first = three.members[0]
     ctl(first, "put", "everywhere", "yes")

@@ -13,6 +13,8 @@ from tests.conformance.v3.player import Player
 from tests.conformance.v3.real_etcdctl import ctl
 from tests.harness.process import Kind, Member
 
+pytestmark = pytest.mark.slow
+
 DENIED = "etcdserver: permission denied"
 GUIDE = (
     ("user add root:rootpw", "User root created\n"),

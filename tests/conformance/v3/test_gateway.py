@@ -43,6 +43,7 @@ def differences(url: str, scenario: Scenario) -> Iterator[tuple[Any, Any]]:
             yield step, response
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "name", [one.name for one in scenarios("gateway-kv", "gateway-services")], ids=str
 )

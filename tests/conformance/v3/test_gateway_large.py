@@ -102,6 +102,7 @@ def read_chunks(client: socket.socket) -> Iterator[bytes]:
             yield reader.read(size + 2)[:-2]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("count", "size"), [(300, 10), (9, 1000), (5, len(VALUE)), (CHUNK_BYTES_MAX // 10**6, 10**6)]
 )
@@ -120,6 +121,7 @@ def test_a_watch_response_is_one_chunk(kind: Kind, tmp_path: Path, count: int, s
             assert len(json.loads(next(chunks))["result"]["events"]) == count
 
 
+@pytest.mark.slow
 def test_a_watch_response_beyond_the_limit_is_a_line_in_several_chunks(tmp_path: Path) -> None:
     count = CHUNK_BYTES_MAX // len(VALUE) + 1
     with Member(Kind.ETCDPY, tmp_path) as member:
@@ -139,6 +141,7 @@ def test_a_watch_response_beyond_the_limit_is_a_line_in_several_chunks(tmp_path:
     assert len(json.loads(b"".join(parts))["result"]["events"]) == count
 
 
+@pytest.mark.slow
 def test_chunks_that_are_not_read_count_as_memory_for_responses(tmp_path: Path) -> None:
     """Forty such chunks would take 530 MB. The stalled clients make room for one that reads."""
     with Member(Kind.ETCDPY, tmp_path) as member, ExitStack() as stack:

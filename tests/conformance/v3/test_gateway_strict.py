@@ -272,6 +272,7 @@ def outcome(member: Member, body: str) -> Any:
     return without_headers(response) if status == 200 else status
 
 
+@pytest.mark.slow
 @pytest.mark.live
 @pytest.mark.parametrize("count", [100, pytest.param(2000, marks=pytest.mark.soak)])
 def test_random_requests_have_the_same_outcome(count: int, new_pair: list[Member]) -> None:

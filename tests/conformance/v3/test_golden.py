@@ -118,12 +118,14 @@ def differences_in_parallel(
     return {name: found[name] for name in found if name not in timed} | again
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("setting", SETTINGS.values(), ids=SETTINGS)
 def test_a_single_member_matches_the_recordings(setting: Setting, launch_etcdpy: Launcher) -> None:
     members = start_single_members(launch_etcdpy, Kind.ETCDPY, setting)
     assert not differences_in_parallel(setting.names, members)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("part", "stride", "setting"),
     [

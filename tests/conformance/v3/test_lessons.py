@@ -40,6 +40,7 @@ def ask(member: Member, method: str, user: str = ANONYMOUS, /, **request: Any) -
         return messages_of(method)[1].FromString(caller.ask(method, request, user))
 
 
+@pytest.mark.slow
 def test_a_read_that_fails_a_transaction_fails_it_on_all_members(tmp_path: Path) -> None:
     operations = [{"request_put": {"key": "b"}}, {"request_range": {"key": "a", "revision": 1}}]
     with Cluster(Kind.ETCDPY, tmp_path, 3) as cluster:

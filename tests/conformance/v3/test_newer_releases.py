@@ -201,6 +201,7 @@ def check_loss_of_the_leader(cluster: Cluster, urls: list[str], stack: ExitStack
     assert [stream.receive(0) for stream in lenient] == [None] * len(lenient)
 
 
+@pytest.mark.slow
 def test_a_cluster_that_loses_one_member_and_then_its_quorum(kind: Kind, tmp_path: Path) -> None:
     timers = ("--heartbeat-interval=50", "--election-timeout=500")
     with Cluster(kind, tmp_path, 4, *timers) as cluster, ExitStack() as stack:

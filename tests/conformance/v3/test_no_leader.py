@@ -11,6 +11,8 @@ from tests.harness.cluster import Cluster
 from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, wait_until
 
+pytestmark = pytest.mark.slow
+
 #: Shorter timers, so that the member notices the lost leader and times out writes sooner.
 SHORT_TIMERS = ("--heartbeat-interval=50", "--election-timeout=500")
 REQUIRE_LEADER = (("hasleader", "true"),)

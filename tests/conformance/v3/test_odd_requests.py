@@ -18,6 +18,8 @@ from tests.harness.blocking_client import BlockingClient
 from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, Member
 
+pytestmark = pytest.mark.slow
+
 DEPTH = 1000
 #: Streams that need not respond to a valid request, so the client cancels them after a moment.
 SILENT = ("watch", "election/observe")

@@ -42,6 +42,7 @@ def test_the_matrix_covers_many_requests() -> None:
     assert sum(map(len, matrix.read())) > 2_000
 
 
+@pytest.mark.slow
 def test_each_call_as_each_kind_of_user(tmp_path: Path) -> None:
     with Member(Kind.ETCDPY, tmp_path, "--bcrypt-cost=4", AS_3_5) as member:
         assert not differences(member.start().client_url)
@@ -94,6 +95,7 @@ def test_a_watch_needs_permission_for_its_whole_range(tmp_path: Path) -> None:
             stream.cancel()
 
 
+@pytest.mark.slow
 def test_the_gateway_enforces_the_same_permissions(tmp_path: Path) -> None:
     paths = {target.path: f"/v3/{name}" for name, target in METHODS.items()}
     with Member(Kind.ETCDPY, tmp_path, "--bcrypt-cost=4", AS_3_5) as member:

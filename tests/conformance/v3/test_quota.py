@@ -12,6 +12,8 @@ from tests.harness.cluster import Cluster
 from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, wait_until
 
+pytestmark = pytest.mark.slow
+
 LARGE = {"key": "large", "value": "v" * 100_000}
 NO_SPACE = "8 etcdserver: mvcc: database space exceeded"
 

@@ -17,6 +17,8 @@ from tests.harness.process import Kind
 from tests.mvcc.grpc_server import Server
 from tests.mvcc.random_requests import RandomRequests, avoid_etcd_crash
 
+pytestmark = pytest.mark.slow
+
 SNAPSHOT_COUNT = 3
 
 

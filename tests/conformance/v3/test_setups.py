@@ -21,9 +21,10 @@ from tests.harness.certificates import Authority
 from tests.harness.originals import find_original
 from tests.harness.process import ROOT, Kind, Member
 
-pytestmark = pytest.mark.parametrize(
-    "kind", [Kind.ETCDPY, pytest.param(Kind.ETCD, marks=pytest.mark.live)]
-)
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.parametrize("kind", [Kind.ETCDPY, pytest.param(Kind.ETCD, marks=pytest.mark.live)]),
+]
 
 
 def etcdctl(kind: Kind, *args: str | bytes | Path, stdin: bytes = b"") -> str:

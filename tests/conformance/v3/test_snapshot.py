@@ -20,6 +20,8 @@ from tests.harness.deadlines import DEADLINE_S
 from tests.harness.originals import find_original
 from tests.harness.process import Kind, Member
 
+pytestmark = pytest.mark.slow
+
 #: Releases before 3.5 have no etcdutl, and use etcdctl instead.
 ETCDUTL = find_original("etcdutl") or ETCDCTL
 

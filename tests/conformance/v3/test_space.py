@@ -14,6 +14,8 @@ from tests.harness.deadlines import DEADLINE_S
 from tests.harness.originals import find_original
 from tests.harness.process import Kind, Member
 
+pytestmark = pytest.mark.slow
+
 ETCDCTL = find_original("etcdctl")
 GUIDE = """
 while [ 1 ]; do dd if=/dev/urandom bs=1024 count=1024 | etcdctl put key || break; done

@@ -19,6 +19,8 @@ from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import AS_3_5, Kind, wait_until
 from tests.harness.secure import Files, SecureCluster, SecureMember
 
+pytestmark = pytest.mark.slow
+
 #: Scenarios that show the member list or the leader, and so need a single member.
 SINGLE_MEMBER_ONLY = ("cluster_single", "maintenance_status")
 #: The scenarios that run by default: one for each service, and none that sleeps.

@@ -18,6 +18,8 @@ from tests.harness.process import Kind, Member
 from tests.harness.proxy import GrpcProxy
 from tests.server.v3.watch.streams import check_split
 
+pytestmark = pytest.mark.slow
+
 COUNT = 100
 Responses = Iterator[rpc.WatchResponse]
 

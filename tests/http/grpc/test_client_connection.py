@@ -93,6 +93,7 @@ def test_a_request_has_the_format_that_a_server_expects() -> None:
     assert (server.client.next_message(call), call.status) == (b"there", Status(0))
 
 
+@pytest.mark.slow
 def test_large_messages_go_both_ways_through_windows() -> None:
     server = Server()
     message = random.Random(1).randbytes(2 * STREAM_WINDOW + 7)

@@ -253,6 +253,7 @@ def find_modules() -> str:
     return root if (Path(root) / "@grpc" / "grpc-js").is_dir() else ""
 
 
+@pytest.mark.slow
 def test_the_node_client(server: ServerThread) -> None:
     modules = os.environ.get("NODE_PATH") or find_modules()
     if not modules:

@@ -33,6 +33,7 @@ def random_frame(rng: random.Random) -> bytes:
     return frames.frame(kind, flags, stream, payload)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(4))
 def test_random_frames(seed: int, caplog: pytest.LogCaptureFixture) -> None:
     rng = random.Random(seed)

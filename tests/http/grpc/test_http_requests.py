@@ -265,6 +265,7 @@ def test_a_burst_of_large_responses_waits_and_is_not_rejected(start: Start) -> N
     setup.check_idle()
 
 
+@pytest.mark.slow
 def test_a_burst_of_large_bodies_waits_and_is_not_rejected(start: Start, tmp_path: Path) -> None:
     """h2load interleaves the frames of all bodies, so none is complete until nearly all are."""
     if shutil.which("h2load") is None:

@@ -1,6 +1,7 @@
 """Backpressure from slow readers, and fair scheduling of concurrent responses."""
 
 import h2.events
+import pytest
 
 from etcdpy.http.grpc.reader import BUFFERED_BYTES_MAX
 from etcdpy.http.http2 import frames
@@ -10,6 +11,7 @@ from tests.http.grpc.flooding import MB, open_windows
 from tests.http.grpc.services import CHAT, ECHO, LARGE, LATE
 
 
+@pytest.mark.slow
 def test_a_large_response_is_generated_only_as_the_client_reads() -> None:
     client = Client()
     open_windows(client)

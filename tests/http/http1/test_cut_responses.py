@@ -62,6 +62,7 @@ def test_a_whole_listing_reaches_a_slow_client_of_the_v2_proxy(size: int) -> Non
         assert read_to_end(sock).partition(b"\r\n\r\n")[2] == b"v" * size
 
 
+@pytest.mark.slow
 def test_a_range_is_reset_if_the_member_is_killed(tmp_path: Path) -> None:
     value = b64encode(b"v" * 1_000_000).decode()
     everything = post(b"/v3/kv/range", {"key": "AA==", "range_end": "AA=="})

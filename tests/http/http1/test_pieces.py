@@ -16,6 +16,8 @@ from tests.harness.raw_http import connect, put, read_all, request
 from tests.http.mutations import mutate
 from tests.http.server import ServerThread
 
+pytestmark = pytest.mark.slow
+
 STREAMS = 30
 _CLOCK = re.compile(rb"Date: [^\r]*")
 

@@ -117,6 +117,7 @@ def test_an_absolute_target_names_its_host(raw: bytes, method: str, host: bytes)
     assert target.host_of(raw, method) == host
 
 
+@pytest.mark.slow
 def test_long_hosts_are_validated_in_linear_time() -> None:
     for unit in (b":", b"a:", b"%25", b"@", b"["):
         host = unit * (1_000_000 // len(unit))

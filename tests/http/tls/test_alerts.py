@@ -15,6 +15,8 @@ from tests.harness.certificates import SERVER_AUTH, Authority, Pair, client_cont
 from tests.harness.deadlines import DEADLINE_S
 from tests.http.server import ServerThread
 
+pytestmark = pytest.mark.slow
+
 OLD = ssl.TLSVersion.TLSv1_2
 NEW = ssl.TLSVersion.TLSv1_3
 

@@ -183,6 +183,7 @@ def test_a_ca_file_may_contain_non_ascii_comments(
         assert get_status(server.port, client_context(authority, bob)) == 200
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("how", ["trusted_ca_file", "client_cert_auth"])
 def test_either_flag_demands_a_certificate(
     authority: Authority, pair: Pair, how: str, logged: pytest.LogCaptureFixture

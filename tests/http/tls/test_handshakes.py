@@ -171,6 +171,7 @@ def retrying_tls(files):
     return tls
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "prepare", [Dialler.make_hello, send_start_of_hello, Dialler.make_second_hello]
 )

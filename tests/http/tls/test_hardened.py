@@ -11,6 +11,8 @@ from tests.harness.process import Kind
 from tests.harness.seccomp import filtered, service_calls
 from tests.harness.secure import Files, SecureCluster, SecureMember
 
+pytestmark = pytest.mark.slow
+
 
 def hardened(command):
     return filtered("only", service_calls(platform.machine()), command)

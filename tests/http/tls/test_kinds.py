@@ -105,6 +105,7 @@ def member(request, clients, tmp_path_factory):
         yield made.start()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("port", "version"), [("client", VERSIONS[1]), ("peer", VERSIONS[0])])
 def test_a_member_accepts_the_clients_that_go_accepts(member, clients, port, version):
     url = getattr(member, f"{port}_url")
@@ -116,6 +117,7 @@ def test_a_member_accepts_the_clients_that_go_accepts(member, clients, port, ver
     assert "Traceback" not in member.log_text()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("implementation", ["pyOpenSSL"], indirect=True)
 def test_a_listener_with_pyopenssl_accepts_the_same_clients(clients, implementation):
     own = clients.pairs[RECIPE]
@@ -205,6 +207,7 @@ def dial(request, servers, implementation):
     return lambda *where: dial_in_a_loop(context, *where)
 
 
+@pytest.mark.slow
 def test_our_clients_accept_the_servers_that_go_accepts(servers, dial, request):
     def is_accepted(name):
         with Greeter(servers.pairs[name]) as server:
@@ -219,6 +222,7 @@ def test_our_clients_accept_the_servers_that_go_accepts(servers, dial, request):
     assert set(servers.differences(is_accepted)) <= tolerated
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("connect", [dial_blocking, dial_in_a_loop])
 def test_the_same_servers_are_accepted_without_a_ca_file(servers, connect, monkeypatch):
     monkeypatch.setenv("SSL_CERT_FILE", str(servers.trusted))
@@ -236,6 +240,7 @@ def test_the_same_servers_are_accepted_without_a_ca_file(servers, connect, monke
     assert set(servers.differences(is_accepted)) <= tolerated
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["ordinary", "extended usage any", "CA signed again"])
 @pytest.mark.parametrize(("host", "code"), [("127.0.0.2", 64), ("leaf", 62)])
 def test_a_server_must_have_the_name_that_was_dialled(servers, dial, name, host, code):
@@ -247,6 +252,7 @@ def test_a_server_must_have_the_name_that_was_dialled(servers, dial, name, host,
     assert caught.value.verify_code == code
 
 
+@pytest.mark.slow
 @pytest.mark.live
 @pytest.mark.needs("etcdctl")
 @pytest.mark.parametrize("step", [8, pytest.param(1, marks=pytest.mark.soak)])
@@ -266,6 +272,7 @@ def test_the_etcdctl_of_etcd_accepts_these_servers(servers, step):
     assert servers.differences(is_accepted) == []
 
 
+@pytest.mark.slow
 def test_a_cluster_forms_with_the_recipe_of_kubernetes(clients, tmp_path):
     tls = presenting(clients.pairs[RECIPE])
     with SecureCluster(Kind.ETCDPY, tmp_path, 2, *clients.flags(), tls=tls) as cluster:
@@ -273,6 +280,7 @@ def test_a_cluster_forms_with_the_recipe_of_kubernetes(clients, tmp_path):
         cluster.wait_agreed("/a", "b")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("member", [Kind.ETCDPY], indirect=True)
 def test_etcdctl_and_the_grpc_proxy_accept_what_only_go_accepts(member, clients, tmp_path):
     root = issue("proxy", None, CA)

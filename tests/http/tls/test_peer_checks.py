@@ -52,6 +52,7 @@ def restriction(kind, authority: Authority, rejected):
 KINDS = ["peer_cert_allowed_cn", "peer_cert_allowed_hostname", "peer_crl_file"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.parametrize("is_proxy", [False, True])
 def test_no_request_is_sent_to_a_peer_that_fails_a_check(tmp_path, kind, is_proxy):
@@ -125,6 +126,7 @@ def test_a_proxy_does_not_apply_these_checks_to_client_urls(tmp_path, has_client
     assert request(build_proxy_tls(config_of(files, **values)).to_clients, files.server) == 200
 
 
+@pytest.mark.slow
 def test_a_member_with_another_name_gets_no_data_until_its_certificate_is_replaced(tmp_path):
     files = Files.make(tmp_path / "files")
     eve = files.authority.issue("eve", "eve")

@@ -75,6 +75,7 @@ def peer(
             yield member.start()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("source", "host", "is_accepted"),
     [
@@ -99,6 +100,7 @@ def test_every_name_of_the_address_counts(
     assert peer.accepts(source, host) == is_accepted
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "host",
     ["localhost\0.invalid", "127.0.0.1\0", "127.1", "0x7f000001", "0177.0.0.1", "*", "", "a..b"],
@@ -109,6 +111,7 @@ def test_a_name_that_only_the_c_library_would_resolve_matches_nothing(
     assert not peer.accepts("127.0.0.1", host)
 
 
+@pytest.mark.slow
 def test_a_reverse_lookup_that_returns_no_host_name_matches_nothing(peer: Peer) -> None:
     if peer.kind is Kind.ETCD:
         pytest.skip("this rule is our own")

@@ -78,6 +78,7 @@ def check(case, connect, *arguments, **options):
             connect(*arguments, **options)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("connect", [with_client, with_async_client, with_discovery, with_etcdctl])
 def test_a_client_without_a_ca_file_rejects_what_go_rejects(served, connect, monkeypatch):
     case, url, trusted = served

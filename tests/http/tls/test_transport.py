@@ -156,6 +156,7 @@ def test_records_of_any_size_arrive_however_they_are_split(client):
             data = data[client.sock.send(data[: draw.choice((1, 5, 9000, 100_000))]) :]
 
 
+@pytest.mark.slow
 def test_a_client_that_does_not_read_pauses_the_protocol(client, echo):
     message = random.Random(0).randbytes(1000) * 16_000
     sender = threading.Thread(target=client.sock.sendall, args=[client.encrypt(message)])
@@ -202,6 +203,7 @@ def test_an_end_without_close_notify_is_not_reported_as_the_end_of_the_data(clie
     echo.wait_for("closed")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_answered", [True, False])
 def test_closing_discards_input_until_close_notify_or_the_timeout(
     client, echo, monkeypatch, is_answered

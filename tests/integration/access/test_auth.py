@@ -13,6 +13,8 @@ from tests.harness.cluster import Cluster, ClusterMember
 from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, wait_until
 
+pytestmark = pytest.mark.slow
+
 # So that a restart begins with a snapshot.
 OPTIONS = ("--snapshot-count", "20")
 KEY = "/v2/keys/app/x"

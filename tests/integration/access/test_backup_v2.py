@@ -110,6 +110,7 @@ def test_a_restore_brings_back_both_apis(source, backup, tmp_path):
         assert listed["peerURLs"] == [restored.peer_url]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("has_v2_data", "bump"), [(True, 0), (False, 0), (True, 1), (True, 5 * 10**9)]
 )
@@ -165,6 +166,7 @@ def test_python_etcd_gets_a_lock_that_was_held_in_the_snapshot(tmp_path, is_rele
         assert acquired.result(DEADLINE_S)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("line", ["3.4", "3.5"])
 def test_etcd_serves_a_backup_and_it_comes_back_equal(source, backup, tmp_path, line):
     def run(program: str, *arguments: object) -> str:

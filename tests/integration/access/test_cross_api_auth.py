@@ -223,6 +223,7 @@ def test_v2_root_enables_v3_auth(with_v2_auth):
     succeed(member, "--user=root:three", "auth", "disable")
 
 
+@pytest.mark.slow
 def test_a_client_certificate_identifies_root_in_both_directions(tmp_path):
     files = Files.make(tmp_path)
     pairs = {name: files.authority.issue(name, name) for name in ("root", "bob")}

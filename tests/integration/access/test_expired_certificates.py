@@ -5,6 +5,7 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
 from cryptography import x509
 
 from etcdpy.base.manual import MANUAL
@@ -13,6 +14,8 @@ from tests.harness.certificates import Authority, Pair, client_context
 from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import ROOT, Kind, wait_until
 from tests.harness.secure import Files, SecureCluster, SecureMember, wait_for_condition
+
+pytestmark = pytest.mark.slow
 
 RUNBOOK = f"see {MANUAL}/runbooks/certificates.md"
 GAUGE = re.compile(r'^etcdpy_certificate_expiry_timestamp_seconds\{file="(.*)"\} (.*)$', re.M)

@@ -132,6 +132,7 @@ def survivor(request, tmp_path_factory):
         yield request.param, member, headers
 
 
+@pytest.mark.slow
 def test_only_what_is_declared_local_works_without_a_quorum(survivor):
     mode, member, headers = survivor
     probes = list(list_probes(member, *headers))
@@ -151,6 +152,7 @@ def run_as_printed(member, *words):
     return code, out.decode(), err.decode()
 
 
+@pytest.mark.slow
 def test_a_snapshot_without_a_quorum_is_saved_only_on_request(survivor, tmp_path):
     mode, member, _ = survivor
     file = tmp_path / "own.db"
@@ -176,6 +178,7 @@ def test_the_python_client_saves_the_own_copy_with_a_password(survivor, tmp_path
     assert read_saved_v2(tmp_path / "own.db").tree.usage.keys == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("survivor", ["open", "both"], indirect=True)
 def test_the_status_and_top_work_without_a_quorum(survivor):
     mode, member, _ = survivor
@@ -219,6 +222,7 @@ def test_v2_judges_by_the_accounts_that_the_leader_has_acknowledged(lagging):
     assert http(follower, "PUT", "/v2/keys/a?value=2", None, ann).status == 401
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("path", "request_body"),
     [

@@ -39,6 +39,8 @@ from tests.harness.process import Kind, wait_until
 from tests.harness.unknown_peer import UnknownPeer
 from tests.integration.peer_streams import open_stream, seed_of
 
+pytestmark = pytest.mark.slow
+
 GUEST_ID = 0xBAD01
 SEEDS = (1,)
 SOAK_SEEDS = range(2, 20)

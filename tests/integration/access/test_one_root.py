@@ -138,6 +138,7 @@ def test_only_root_causes_either_half(member, change):
     assert opened_by(member, "old") == BOTH
 
 
+@pytest.mark.slow
 @each_way
 @pytest.mark.parametrize("open_api", ["2", "3"])
 def test_an_api_without_authentication_is_no_way_to_the_other_password(member, change, open_api):
@@ -163,6 +164,7 @@ def test_a_change_that_would_lock_root_out_of_both_apis_is_refused(member, field
     assert opened_by(member, "old") == BOTH
 
 
+@pytest.mark.slow
 @each_way
 @pytest.mark.parametrize("statement", [CUT_SHORT, OVERTAKE], ids=["cut short", "overtaken"])
 def test_half_a_change_fails_and_can_be_repeated(tmp_path, flags, change, statement):
@@ -175,6 +177,7 @@ def test_half_a_change_fails_and_can_be_repeated(tmp_path, flags, change, statem
         assert (opened_by(member, "old"), opened_by(member, "new")) == (set(), BOTH)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("change", "login"), [(through_v2, "root:old"), (through_v3, "root:v3")])
 def test_passwords_that_differ_work_until_the_next_change(tmp_path, flags, change, login):
     with Member(Kind.ETCDPY, tmp_path, *flags) as member:

@@ -12,7 +12,10 @@ from tests.harness.prelude import PreludeMember
 from tests.harness.process import ROOT, Kind, Member, wait_until
 from tests.harness.releases import PREVIOUS, unpack_release
 
-pytestmark = [pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")]
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning"),
+]
 
 PASSWORDS = ("first", "second", "third")
 DIFFERS = "does not hold the password of root"

@@ -29,6 +29,8 @@ from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, Member, wait_until
 from tests.integration.peer_streams import open_stream, seed_of
 
+pytestmark = pytest.mark.slow
+
 ROUNDS = 5
 HALF_OPEN = 100
 WRITES_AFTER = 20

@@ -210,6 +210,7 @@ def as_console(request):
     return forms.short(request._replace(headers={**request.headers, CONSOLE_HEADER: "1"}))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("list_rows", "port", "form"),
     [

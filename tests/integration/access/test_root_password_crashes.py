@@ -46,6 +46,7 @@ RootPassword._propose_v2 = counted(RootPassword._propose_v2)
 
 # etcdctl leaves its connection for the end of the process to close.
 pytestmark = [
+    pytest.mark.slow,
     pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning"),
 ]
 

@@ -15,6 +15,8 @@ from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, wait_until
 from tests.harness.secure import UNANSWERED, Files, SecureCluster, SecureMember
 
+pytestmark = pytest.mark.slow
+
 
 class Writer(threading.Thread):
     """Writes to one member repeatedly, each time on a new connection."""

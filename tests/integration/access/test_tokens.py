@@ -11,6 +11,8 @@ from tests.conformance.v3.player import Player, path_of, start
 from tests.harness.cluster import Cluster
 from tests.harness.process import Kind
 
+pytestmark = pytest.mark.slow
+
 #: More entries than the elections and restarts of the test add to the log.
 TAIL_COUNT = 30
 PUT = rpc.PutRequest(key=b"a").SerializeToString()

@@ -2,6 +2,8 @@
 
 import asyncio
 
+import pytest
+
 from etcdpy.http.tls.source_check import describe_own_mismatch
 from tests.harness.certificates import Authority
 from tests.harness.deadlines import DEADLINE_S
@@ -42,6 +44,7 @@ def test_a_bound_source_address_counts_instead_of_the_route(tmp_path):
     )
 
 
+@pytest.mark.slow
 def test_a_new_member_names_its_certificate_and_its_address(tmp_path):
     files = Files.make(tmp_path / "files")
     dialing = issue_elsewhere(files.authority)

@@ -200,6 +200,7 @@ V2_REVOCATIONS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("change", V2_REVOCATIONS.values(), ids=V2_REVOCATIONS)
 def test_a_revocation_ends_the_v2_watches_of_its_user(site, change):
     wires = [site.watch_v2(ANN, form) for form in V2_FORMS]
@@ -221,6 +222,7 @@ V3_REVOCATIONS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("change", V3_REVOCATIONS.values(), ids=V3_REVOCATIONS)
 def test_a_revocation_ends_the_v3_watches_of_its_user(site, change):
     stream = site.watch_v3("ann")
@@ -293,6 +295,7 @@ def test_a_watch_outlasts_the_auth_revision_of_its_signed_token(launch_etcdpy, t
         assert_v3_open(stream)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("api", ["v2", "v3"])
 def test_the_root_of_the_only_protected_api_watches_both_while_it_is_root(open_site, api):
     site = open_site
@@ -316,6 +319,7 @@ def test_the_root_of_the_only_protected_api_watches_both_while_it_is_root(open_s
     assert_v3_denied(stream, DENIED if api == "v3" else "v2")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_proxied", [False, True])
 def test_the_other_watches_of_a_stream_continue(site, tmp_path, is_proxied):
     server = site.member
@@ -383,6 +387,7 @@ def test_the_grpc_proxy_gives_nobody_the_events_of_another_user(site, tmp_path):
     assert_v3_open(last)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", [(), ("--proxy-coalesce",)])
 def test_the_v2_proxy_passes_the_error_on(site, tmp_path, options):
     proxy = Proxy(Kind.ETCDPY, tmp_path / "p", [site.member], *options)
@@ -396,6 +401,7 @@ def test_the_v2_proxy_passes_the_error_on(site, tmp_path, options):
     assert_v2_open(other)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("way", ["log", "snapshot"])
 @pytest.mark.parametrize("apis", [("v2",), ("v3",), ("v3", "v2")], ids="+".join)
 def test_a_member_that_catches_up_passes_on_nothing_after_the_change(tmp_path, way, apis):
@@ -464,6 +470,7 @@ def test_python_etcd_raises_an_error(site):
             result.result(DEADLINE_S)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "command", [ETCDCTL, pytest.param(("etcdctl",), marks=pytest.mark.needs("etcdctl"))]
 )

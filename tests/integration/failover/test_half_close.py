@@ -14,6 +14,8 @@ from tests.harness.process import Kind, Member, wait_until
 from tests.harness.proxy import Proxy
 from tests.integration.failover.members import freeze, thaw
 
+pytestmark = pytest.mark.slow
+
 #: Each write's method, target and body, and the status of its response.
 WRITES = (
     (b"PUT", b"/v2/keys/a", b"value=1", 201),

@@ -40,6 +40,8 @@ from tests.integration.failover.members import (
     wait_for_leader,
 )
 
+pytestmark = pytest.mark.slow
+
 needs_curl = pytest.mark.skipif(not shutil.which("curl"), reason="needs curl")
 
 #: The election timeout has as many ticks as in a steady cluster, so the first election is at once.

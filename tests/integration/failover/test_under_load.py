@@ -27,6 +27,8 @@ from tests.integration.failover.members import (
     wait_for_leader,
 )
 
+pytestmark = pytest.mark.slow
+
 MOVE_COUNT = 12
 PAUSE_S = 3
 

@@ -11,7 +11,7 @@ from tests.conformance.v3.player import Player
 from tests.harness.prelude import PreludeMember
 from tests.harness.process import Kind
 
-pytestmark = pytest.mark.interpreted
+pytestmark = [pytest.mark.slow, pytest.mark.interpreted]
 
 BUGS = """
     from etcdpy.http.http1.connection import Connection

@@ -130,6 +130,7 @@ def written(path: Path) -> bytes:
     return path.read_bytes().rstrip(b"\0")
 
 
+@pytest.mark.slow
 def test_a_damaged_byte_prevents_startup_with_file_and_offset(stopped: tuple[Member, Tree]) -> None:
     """No snapshot covers this log, and a header survives only one flipped bit."""
     member, tree = stopped
@@ -146,6 +147,7 @@ def test_a_damaged_byte_prevents_startup_with_file_and_offset(stopped: tuple[Mem
     assert read_tree(member.start().client_url) == Tree(tree.index + 1, tree.files)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("cut_bytes", "has_zeros"),
     [(1, True), pytest.param(20, True, marks=pytest.mark.soak), (60, False)],

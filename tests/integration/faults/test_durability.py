@@ -28,6 +28,8 @@ from tests.integration.robust_clients import RobustClients
 from tests.integration.sessions import Target
 from tests.robustness import Traffic
 
+pytestmark = pytest.mark.slow
+
 pytest_plugins = ("tests.harness.plugin",)
 
 WRITERS = 8

@@ -76,6 +76,7 @@ def test_every_fault_is_in_a_group() -> None:
     assert {fault for faults in short for fault in faults} == set(Fault)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "group",
     [pytest.param(name, marks=[pytest.mark.soak] if name in LONG else []) for name in GROUPS],

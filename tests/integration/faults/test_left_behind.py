@@ -25,6 +25,8 @@ from tests.harness.releases import PREVIOUS, unpack_release
 from tests.integration.storage.full_disks import await_reserve
 from tests.server.proxy.v2.serving import ProxyThread, url_of
 
+pytestmark = pytest.mark.slow
+
 CLIENT_COUNT = 24
 TTL_S = 10
 

@@ -15,6 +15,8 @@ from tests.harness.link_proxy import Rule
 from tests.harness.links import between
 from tests.harness.process import Kind
 
+pytestmark = pytest.mark.slow
+
 NARROW = Rule(bytes_s=1_250_000)  # 20 Mbit/s for two followers
 
 

@@ -11,6 +11,8 @@ from tests.harness.cluster import Cluster, ClusterMember
 from tests.harness.process import Kind
 from tests.integration.stalling_member import StallingMember
 
+pytestmark = pytest.mark.slow
+
 KEY = "/v2/keys/key"
 
 

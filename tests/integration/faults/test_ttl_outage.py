@@ -4,11 +4,15 @@ import signal
 import time
 from urllib.parse import urlsplit
 
+import pytest
+
 from etcdpy.server.embedded.server import slot_of
 from etcdpy.testing import EtcdCluster
 from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, Member, wait_until
 from tests.server.v2.asking import ask
+
+pytestmark = pytest.mark.slow
 
 #: The keys must not expire if this process stalls before it pauses their member.
 TTL_S = 4

@@ -15,6 +15,8 @@ from tests.harness.deadlines import DEADLINE_S
 from tests.harness.metrics import metrics
 from tests.harness.process import Kind, Member, tied_to_parent
 
+pytestmark = pytest.mark.slow
+
 pytest_plugins = ("tests.harness.plugin",)
 
 #: One request makes a line of this length at the level `debug`.

@@ -18,6 +18,8 @@ from tests.harness.metrics import metrics
 from tests.harness.process import Kind, wait_until
 from tests.harness.releases import PREVIOUS, unpack_release
 
+pytestmark = pytest.mark.slow
+
 HOUR_S = 3600
 TTL_S = 1800
 

@@ -11,6 +11,8 @@ from tests.harness.deadlines import DEADLINE_S
 from tests.harness.prelude import PreludeMember
 from tests.harness.process import Kind, wait_until
 
+pytestmark = pytest.mark.slow
+
 KEPT_COUNT = 10
 #: Each v2 request leaves a cycle of 1 MB, which is still in use when `AGING` runs. It is mapped
 #: memory, because heap memory stays resident until a thread has trimmed it, which may be late.

@@ -73,6 +73,7 @@ def test_a_post_can_create_the_last_level(member):
     assert member.request("POST", "/v2/keys" + "/q" * 399, {"value": "v"}).status == 201
 
 
+@pytest.mark.slow
 def test_the_commands_work_at_400_levels(member, tmp_path):
     def run(*arguments):
         return succeed(member, *arguments, api="2")
@@ -106,6 +107,7 @@ def test_a_snapshot_of_etcd_with_a_deeper_key_is_not_imported_in_part(member, tm
     assert member.request("GET", "/v2/keys/snap").status == 404
 
 
+@pytest.mark.slow
 def test_a_stored_key_of_50000_levels_is_read_saved_and_deleted(upgraded, tmp_path):
     assert upgraded.request("GET", f"/v2/keys{STORED}").json()["node"]["value"] == "v"
     raw = upgraded.request("GET", "/v2/raw/deep/")

@@ -69,6 +69,7 @@ def test_a_failed_job_of_a_backup() -> None:
         asyncio.run(attempt())
 
 
+@pytest.mark.slow
 def test_a_client_with_an_unknown_certificate(tmp_path) -> None:
     def stop_collector(member) -> None:
         member.__class__ = type("Counted", (Census, type(member)), {})

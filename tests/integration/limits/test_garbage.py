@@ -260,6 +260,7 @@ def _is_usual(name: str, ending: str) -> bool:
     return ending == ("reset" if _is_large(RPCS[name]) else "completed")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("name", "ending"), _cases(ENDINGS))
 @pytest.mark.parametrize("via", Servers._fields)
 def test_grpc(servers: Servers, via: str, name: str, ending: str) -> None:
@@ -400,6 +401,7 @@ def test_v2(servers: Servers, name: str, ending: str) -> None:
     servers.member.check_nothing_left()
 
 
+@pytest.mark.slow
 def test_tls_and_authentication(tmp_path: Path) -> None:
     files = Files.make(tmp_path / "tls")
     flags = [*files.server.flags(), "--bcrypt-cost=4"]

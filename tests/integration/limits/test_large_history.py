@@ -3,11 +3,15 @@
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from tests.conformance.v3.player import Player, messages_of, path_of
 from tests.harness.deadlines import DEADLINE_S
 from tests.harness.optional_names import WITHOUT_OPTIONAL
 from tests.harness.prelude import PreludeMember
 from tests.harness.process import Kind, Member
+
+pytestmark = pytest.mark.slow
 
 LARGE_COUNT = 24
 LARGE_BYTES = 1 << 20

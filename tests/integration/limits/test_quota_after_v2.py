@@ -11,6 +11,8 @@ from tests.harness.cluster import Cluster
 from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, wait_until
 
+pytestmark = pytest.mark.slow
+
 KEY = b64encode(b"key").decode()
 
 

@@ -58,6 +58,7 @@ def test_a_lock_can_be_renewed_at_a_full_quota(tmp_path, quota):
         assert {query: code_of(query) for query in codes} == codes
 
 
+@pytest.mark.slow
 def test_a_new_cluster_and_its_joiners_limit_v2_by_default(tmp_path):
     with Cluster(Kind.ETCDPY, tmp_path, 1, QUOTA) as cluster:
         (founder,) = cluster.members

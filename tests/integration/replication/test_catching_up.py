@@ -24,6 +24,8 @@ from tests.integration.lagging import (
     write_many,
 )
 
+pytestmark = pytest.mark.slow
+
 SNAPSHOT_COUNT = 200
 OPTIONS = ("--snapshot-count", str(SNAPSHOT_COUNT), *SHORT_TAIL)
 #: A snapshot may be taken as late as twice the snapshot count.

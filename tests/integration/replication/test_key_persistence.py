@@ -2,12 +2,16 @@
 
 from pathlib import Path
 
+import pytest
+
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.conformance.v3.player import Player, start
 from tests.harness.cluster import Cluster
 from tests.harness.compaction import FREQUENT_SNAPSHOTS
 from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, Member, wait_until
+
+pytestmark = pytest.mark.slow
 
 COUNT = 60
 ALL = rpc.RangeRequest(key=b"\0", range_end=b"\0", serializable=True)

@@ -10,6 +10,8 @@ from tests.harness.deadlines import DEADLINE_S
 from tests.harness.healing import KEYS, keys_of, write_keys
 from tests.harness.process import Kind
 
+pytestmark = pytest.mark.slow
+
 LOOSE = "--strict-reconfig-check=false"  # which would take five seconds
 
 

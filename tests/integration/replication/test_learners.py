@@ -35,6 +35,7 @@ def watch_error(url: str) -> str:
     ).stderr
 
 
+@pytest.mark.slow
 def test_a_learner_serves_serializable_reads_and_is_promoted_through_a_follower(
     tmp_path: Path,
 ) -> None:

@@ -14,6 +14,8 @@ from tests.harness.cluster import Cluster
 from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, Member
 
+pytestmark = pytest.mark.slow
+
 TTL_S = 3
 READY = "ready to serve client requests"
 

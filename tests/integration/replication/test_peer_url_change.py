@@ -12,6 +12,8 @@ from tests.harness.cluster import Cluster
 from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, wait_until
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def cluster(tmp_path: Path) -> Iterator[Cluster]:

@@ -1,9 +1,13 @@
 """A TTL without a value erases nothing, even at a member that has not seen the key yet."""
 
+import pytest
+
 from tests.harness.cluster import Cluster
 from tests.harness.healing import make_leader
 from tests.harness.process import Kind
 from tests.server.v2 import asking
+
+pytestmark = pytest.mark.slow
 
 
 def test_a_lagging_member_catches_up_before_it_accepts_a_ttl_without_a_value(tmp_path):

@@ -20,6 +20,7 @@ from tests.server.proxy.v2.serving import ProxyThread, url_of
 from tests.server.v2.asking import ask, begin, error_of, finish
 
 pytestmark = [
+    pytest.mark.slow,
     pytest.mark.filterwarnings("ignore::ResourceWarning"),
     pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning"),
 ]

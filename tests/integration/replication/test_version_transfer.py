@@ -16,6 +16,8 @@ from tests.harness.process import Kind, wait_until
 from tests.integration.grpc_calls import call
 from tests.integration.lagging import INSTALLED, RECEIVING, cut_off
 
+pytestmark = pytest.mark.slow
+
 SNAPSHOT_COUNT = 20
 SAVED = re.compile(r"saved snapshot at index (\d+)")
 OPTIONS = (

@@ -32,6 +32,8 @@ from tests.integration.lagging import (
     write_many,
 )
 
+pytestmark = pytest.mark.slow
+
 OPTIONS = ("--snapshot-count", "200", *SHORT_TAIL)
 HISTORY_COUNT = 1000
 #: After this many entries, the leader's log no longer has any that the follower missed.

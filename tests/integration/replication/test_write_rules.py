@@ -10,7 +10,7 @@ from tests.harness.cluster import Cluster
 from tests.harness.prelude import with_prelude
 from tests.harness.process import Kind
 
-pytestmark = pytest.mark.interpreted
+pytestmark = [pytest.mark.slow, pytest.mark.interpreted]
 
 #: Adds a rule to the body of each function, so that it reaches all modules that import it.
 PRELUDE = """

@@ -20,6 +20,8 @@ from tests.harness.process import Kind, wait_until
 from tests.harness.releases import PREVIOUS, PREVIOUS_LEVEL, unpack_release
 from tests.integration.campaign import FAST
 
+pytestmark = pytest.mark.slow
+
 OPTIONS = (*FAST, "--strict-reconfig-check=false")
 KEYS = [f"/key/{number:02}" for number in range(20)]
 REJECTED = "has already been bootstrapped"

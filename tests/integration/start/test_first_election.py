@@ -7,6 +7,8 @@ import pytest
 from tests.harness.cluster import Cluster
 from tests.harness.process import Kind
 
+pytestmark = pytest.mark.slow
+
 ADVANCE_LOG_LINE = "fast-forwarding 8 ticks (election ticks 10)"
 
 

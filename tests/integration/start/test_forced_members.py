@@ -11,6 +11,8 @@ from tests.harness.healing import NO_LINGER, TIMERS, wipe
 from tests.harness.process import ROOT, Kind, Member
 from tests.harness.releases import PREVIOUS, unpack_release
 
+pytestmark = pytest.mark.slow
+
 FORCE = "--force-new-cluster"
 IGNORED = "--force-new-cluster has no effect"
 FORCED = "forcing restart of member"

@@ -41,6 +41,7 @@ def start_empty_and_alone(member):
     member.start()
 
 
+@pytest.mark.slow
 def test_two_members_that_lose_their_disks_wait_for_the_third(tmp_path):
     with Cluster(Kind.ETCDPY, tmp_path, 3) as cluster:
         intact, *emptied = cluster.start().members
@@ -64,6 +65,7 @@ def test_two_members_that_lose_their_disks_wait_for_the_third(tmp_path):
         assert keys_of(intact) == KEYS
 
 
+@pytest.mark.slow
 def test_a_majority_creates_the_cluster_on_request(tmp_path):
     with Cluster(Kind.ETCDPY, tmp_path, 3, f"--backup-url={tmp_path / 'backup'}") as cluster:
         introduce(cluster)
@@ -83,6 +85,7 @@ def test_a_majority_creates_the_cluster_on_request(tmp_path):
         assert keys_of(added) == KEYS
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", [(), ("--auto-repair",)], ids=["plain", "auto-repair"])
 def test_a_single_member_waits_for_a_decision_about_its_backup(tmp_path, options):
     backup = f"--backup-url={tmp_path / 'backup'}"
@@ -122,6 +125,7 @@ def test_a_new_member_waits_until_it_can_list_its_backup(tmp_path):
         write_keys(member)
 
 
+@pytest.mark.slow
 def test_a_static_cluster_that_loses_all_disks_waits(tmp_path):
     with Cluster(Kind.ETCDPY, tmp_path, 2, f"--backup-url={tmp_path / 'backup'}") as cluster:
         lose_all_disks(cluster.start())
@@ -132,6 +136,7 @@ def test_a_static_cluster_that_loses_all_disks_waits(tmp_path):
         cluster.wait_ready()
 
 
+@pytest.mark.slow
 def test_the_first_member_of_a_grown_cluster_restores_no_backup_beside_it(tmp_path):
     with Cluster(Kind.ETCDPY, tmp_path, 1, f"--backup-url={tmp_path / 'backup'}") as cluster:
         (first,) = cluster.start().members

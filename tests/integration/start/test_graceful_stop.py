@@ -52,6 +52,7 @@ def is_closed(port: int) -> bool:
         return probe.connect_ex(("127.0.0.1", port)) != 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("start", "body", "status"),
     [(b"PUT /v2/keys/a", b"value=1", b"201"), (b"POST /v3/kv/put", b'{"key":"YQ=="}', b"200")],
@@ -74,6 +75,7 @@ def test_a_pending_write_gets_its_response(
     assert server.wait_exit() == -signal.SIGTERM
 
 
+@pytest.mark.slow
 def test_every_write_that_a_stopping_follower_applies_is_acknowledged(tmp_path: Path) -> None:
     """Otherwise python-etcd repeats the write, and its lock waits behind its own key."""
     acknowledged: list[str] = []
@@ -171,6 +173,7 @@ def test_a_lock_waiter_gets_an_error_and_leaves_the_queue(lone: Member) -> None:
     assert count_keys() == "1"
 
 
+@pytest.mark.slow
 def test_a_lock_waiter_gets_its_error_only_after_its_key_is_deleted(tmp_path: Path) -> None:
     """Otherwise the key can outlive the member, or be deleted under the client's retry."""
 

@@ -13,6 +13,8 @@ from tests.harness.deadlines import DEADLINE_S, scaled
 from tests.harness.process import ROOT, Kind, Member, wait_until
 from tests.harness.seccomp import filtered, service_calls
 
+pytestmark = pytest.mark.slow
+
 #: The lines of the unit that `service_calls` emulates.
 FILTER = ["@system-service", "~@privileged @resources", "sched_setattr"]
 #: What `ProcSubset=pid` and `UMask=0077` do.

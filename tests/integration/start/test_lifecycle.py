@@ -81,6 +81,7 @@ def test_no_port_is_open_after_the_member_exits(launch: Launcher) -> None:
             assert probe.connect_ex(("127.0.0.1", port)) != 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_clean", [True, False])
 def test_a_restart_increments_the_index_and_the_term(launch: Launcher, is_clean: bool) -> None:
     member = launch().start()

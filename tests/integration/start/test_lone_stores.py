@@ -39,6 +39,7 @@ def check_starts(member):
     member.wait_for_log(WARNING)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "options", [(), ("--auto-repair", "--snapshot-count=1")], ids=["log", "snapshot"]
 )
@@ -66,6 +67,7 @@ def test_three_members_that_ran_alone_exit_and_then_form_one_cluster(tmp_path, o
         assert [keys_of(member) for member in cluster.members] == 2 * [KEYS]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", [(), ("--auto-repair",)], ids=["plain", "auto-repair"])
 def test_a_single_member_grows_after_a_restart_with_the_final_list(tmp_path, options):
     with Cluster(Kind.ETCDPY, tmp_path, 1, *options) as cluster:
@@ -81,6 +83,7 @@ def test_a_single_member_grows_after_a_restart_with_the_final_list(tmp_path, opt
         assert [keys_of(member) for member in cluster.members] == 2 * [KEYS]
 
 
+@pytest.mark.slow
 def test_an_added_member_does_not_serve_the_store_of_its_first_try(tmp_path):
     with Cluster(Kind.ETCDPY, tmp_path, 1) as cluster:
         (first,) = cluster.start().members
@@ -146,6 +149,7 @@ def test_a_forced_store_starts(tmp_path):
         check_starts(member)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_automatic", [False, True])
 def test_a_restored_store_starts(tmp_path, is_automatic):
     with Cluster(Kind.ETCDPY, tmp_path, 1, f"--backup-url={tmp_path / 'backup'}") as cluster:
@@ -162,6 +166,7 @@ def test_a_restored_store_starts(tmp_path, is_automatic):
         check_starts(member)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", [(), ("--snapshot-count=1",)], ids=["log", "snapshot"])
 def test_a_shrunk_store_starts(tmp_path, options):
     with Cluster(Kind.ETCDPY, tmp_path, 1, *options) as cluster:

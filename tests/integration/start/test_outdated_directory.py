@@ -3,8 +3,12 @@
 import shutil
 from pathlib import Path
 
+import pytest
+
 from tests.harness.cluster import Cluster
 from tests.harness.process import Kind, Member
+
+pytestmark = pytest.mark.slow
 
 WRITES = 50
 REASON = (

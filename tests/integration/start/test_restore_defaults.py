@@ -13,6 +13,8 @@ from tests.harness.healing import TIMERS
 from tests.harness.process import Kind, Member
 from tests.harness.releases import PREVIOUS, unpack_release
 
+pytestmark = pytest.mark.slow
+
 
 def run(member: Member, *words: object) -> subprocess.CompletedProcess[str]:
     command = [str(word) for word in words]

@@ -12,6 +12,8 @@ from tests.harness.process import ROOT, Kind, Member
 from tests.harness.releases import PREVIOUS, unpack_release
 from tests.harness.shipping import wait_until_shipped
 
+pytestmark = pytest.mark.slow
+
 #: Whether the first member, and whether the other two, run the previous release.
 MIXES = {"this": (False, False), "first is previous": (True, False), "others are": (False, True)}
 

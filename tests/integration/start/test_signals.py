@@ -104,6 +104,7 @@ def is_open(port: int) -> bool:
         return probe.connect_ex(("127.0.0.1", port)) == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_pid_one", [False, True], ids=["", "as process 1"])
 @pytest.mark.parametrize("make", [MemberWithoutQuorum, DiscoveringProxy, Gateway])
 def test_a_stop_signal_works_when_there_is_nothing_to_shut_down(
@@ -117,6 +118,7 @@ def test_a_stop_signal_works_when_there_is_nothing_to_shut_down(
         assert "Traceback" not in program.log_text()
 
 
+@pytest.mark.slow
 def test_a_member_that_is_pid_1_stops_with_exit_code_0(kind: Kind, tmp_path: Path) -> None:
     with Program(kind, tmp_path) as program:
         program.is_pid_one = True
@@ -133,6 +135,7 @@ def test_a_member_survives_the_signals_of_log_rotation(kind: Kind, tmp_path: Pat
         assert program.request("PUT", "/v2/keys/a", {"value": "1"}).status == 201
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_pid_one", [False, True], ids=["", "as process 1"])
 def test_a_stop_signal_works_while_the_directory_is_locked(
     is_pid_one: bool, tmp_path: Path

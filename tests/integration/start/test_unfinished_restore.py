@@ -15,6 +15,8 @@ from tests.harness.process import Kind, Limits, Member, ServerError, tied_to_par
 from tests.harness.snapshot_files import through_a_file
 from tests.mvcc.session import Session
 
+pytestmark = pytest.mark.slow
+
 KEY_COUNT = 100
 
 

@@ -52,6 +52,7 @@ def write_with_python_etcd(cluster: Cluster, first: ClusterMember, timeout_s: fl
     assert members[-1].request("GET", "/v2/keys/a?quorum=true").json()["node"]["value"] == "1"
 
 
+@pytest.mark.slow
 def test_python_etcd_leaves_a_starting_member_after_its_timeout(tmp_path: Path) -> None:
     with Cluster(Kind.ETCDPY, tmp_path, 3, links=True, steady=False) as cluster:
         member = cluster.start().followers()[0]
@@ -60,6 +61,7 @@ def test_python_etcd_leaves_a_starting_member_after_its_timeout(tmp_path: Path) 
         member.wait_for_log("start or reconnect")
 
 
+@pytest.mark.slow
 def test_a_starting_member_does_not_apply_the_writes_of_a_client_that_has_left(
     tmp_path: Path,
 ) -> None:
@@ -95,6 +97,7 @@ def test_python_etcd_leaves_a_joining_or_suspended_member(closed) -> None:
     write_with_python_etcd(*closed, PATIENCE_S)
 
 
+@pytest.mark.slow
 def test_a_joining_or_suspended_member_closes_the_connections_of_api_requests(closed) -> None:
     """Libraries keep their connections alive, and report another error after any response byte."""
     for method, path in API_REQUESTS:
@@ -117,6 +120,7 @@ def test_the_v2_proxy_tries_the_next_member(closed) -> None:
         assert raw_http.get_key(proxy.port, "/v2/keys/")[0] == 200
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(shutil.which("curl") is None, reason="curl is not on PATH")
 @pytest.mark.parametrize("version", ["--http1.1", "--http1.0"])
 def test_curl_can_retry_at_a_joining_or_suspended_member(closed, version: str) -> None:
@@ -166,6 +170,7 @@ def test_a_joining_or_suspended_member_serves_probes_and_metrics(closed) -> None
     assert b"\netcdpy_" in member.request("GET", "/metrics").body
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(shutil.which("curl") is None, reason="curl is not on PATH")
 def test_curl_retries_a_write_until_the_member_has_joined(tmp_path: Path) -> None:
     with HealingCluster(tmp_path, 3, *STEADY, size=3) as cluster:
@@ -184,6 +189,7 @@ def test_curl_retries_a_write_until_the_member_has_joined(tmp_path: Path) -> Non
         assert first.request("GET", "/v2/raw/a?quorum=true").body == b"1"
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(shutil.which("curl") is None, reason="curl is not on PATH")
 @pytest.mark.parametrize("size", [0, 3], ids=["--initial-cluster", "--join"])
 def test_a_script_that_waits_for_any_output_stores_its_key(tmp_path: Path, size: int) -> None:

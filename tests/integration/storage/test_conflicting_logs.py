@@ -18,6 +18,8 @@ from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import NO_LISTENING, Kind, Member, run_to_end, wait_until
 from tests.harness.timers import CAMPAIGN_AT_ONCE
 
+pytestmark = pytest.mark.slow
+
 WITHDRAWN = "it has withdrawn because its log conflicts with the leader's"
 #: Both sides compact their logs, so that the conflict must be found in the snapshots' histories.
 FEW_ENTRIES = ("--snapshot-count=5", "--experimental-snapshot-catchup-entries=1")

@@ -39,6 +39,8 @@ from tests.integration.storage.served import (
     Served,
 )
 
+pytestmark = pytest.mark.slow
+
 SNAPSHOT_COUNT = 30
 OPTIONS = (*FAST, *storage_options(SNAPSHOT_COUNT, cache_bytes=0))
 KINDS = {

@@ -26,6 +26,8 @@ from tests.integration.storage.campaign import (
 from tests.integration.storage.clients import storage_traffic
 from tests.integration.storage.nemesis import Fault, Scope
 
+pytestmark = pytest.mark.slow
+
 STRIKE_COUNT = 12  # in one round of the campaign
 #: The longest that one round may take after the time is up.
 ROUND_DEADLINE_S = scaled(1200)

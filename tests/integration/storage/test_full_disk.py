@@ -32,6 +32,8 @@ from tests.integration.storage.full_disks import (
     used_bytes,
 )
 
+pytestmark = pytest.mark.slow
+
 Disks = dict[str, LoopDisk]
 
 

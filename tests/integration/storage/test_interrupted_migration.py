@@ -14,6 +14,8 @@ from tests.harness.process import Kind, Member
 from tests.integration.storage.filler import Filler
 from tests.integration.storage.full_disks import MIB, on_own_disk
 
+pytestmark = pytest.mark.slow
+
 #: Kills the member just before an operation on a file with the given suffix.
 KILLER = """
     import os, signal

@@ -13,6 +13,8 @@ from tests.harness.releases import PREVIOUS, unpack_release
 from tests.integration.nemesis import INSTALLED
 from tests.integration.upgrades import SHORT_TAIL
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize("release", ["this", "previous"])
 def test_a_received_migrated_snapshot_is_accepted(tmp_path: Path, release: str) -> None:

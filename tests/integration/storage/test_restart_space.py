@@ -3,9 +3,13 @@
 import random
 from pathlib import Path
 
+import pytest
+
 from tests.harness.process import Kind, Member
 from tests.integration.storage.damage import put
 from tests.integration.storage.served import DEADLINE_S, Served
+
+pytestmark = pytest.mark.slow
 
 SNAPSHOT_COUNT = 30
 VALUE_BYTES = 200_000

@@ -43,6 +43,8 @@ from tests.integration.storage.served import (
     find_span,
 )
 
+pytestmark = pytest.mark.slow
+
 SNAPSHOT_COUNT = 30
 OPTIONS = (*FAST, *storage_options(SNAPSHOT_COUNT, cache_bytes=0))
 SAVED = "saved snapshot at index"

@@ -10,6 +10,8 @@ from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import wait_until
 from tests.integration.archives import EMPTY, LOGINS, StoredMember, kill, start, unpack
 
+pytestmark = pytest.mark.slow
+
 NEW = "/v2/keys/apps/new"
 MIGRATED = {"LOCK", "etcdpy.format", "member"}
 SIZES = {"one": 1, "three": 3}

@@ -15,6 +15,8 @@ from tests.harness.process import ROOT, Kind, Member, ServerError
 from tests.harness.releases import FORMAT_4, unpack_release
 from tests.integration.grpc_calls import call
 
+pytestmark = pytest.mark.slow
+
 EVERYTHING = rpc.RangeRequest(key=b"\0", range_end=b"\0", keys_only=True)
 
 

@@ -92,6 +92,7 @@ def test_a_new_single_member_serves_v3_when_it_reports_ready(tmp_path: Path) -> 
         assert f"level of the cluster from 1 to {LATEST}" in member.log_text().partition(ready)[0]
 
 
+@pytest.mark.slow
 def test_swapping_member_restores_and_removing_it_resets(tmp_path: Path) -> None:
     with Member(Kind.ETCDPY, tmp_path) as member:
         put(member.start(), b"a")
@@ -149,6 +150,7 @@ def test_a_start_with_another_invalid_setting_migrates_nothing(tmp_path: Path) -
         assert read_directory(data_dir) == before, option
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("option", ["--force-new-cluster", "--auto-repair", "--wal-dir=log"])
 def test_each_way_to_start_migrates_and_allows_a_rollback(tmp_path: Path, option: str) -> None:
     with Member(Kind.ETCDPY, tmp_path) as member:
@@ -168,6 +170,7 @@ def count_permissions(member: Member) -> int:
     return len(rpc.AuthRoleGetResponse.FromString(response).perm)
 
 
+@pytest.mark.slow
 def test_a_revoke_from_below_level_5_still_leaves_the_duplicate(tmp_path: Path) -> None:
     """A member whose snapshot is from after that entry has the duplicate, so all must have it."""
     revoke = rpc.AuthRoleRevokePermissionRequest(role="twice", key=b"a")
@@ -235,6 +238,7 @@ def check_agreement(cluster: Cluster, keys: list[bytes], behind: ClusterMember) 
     wait_until(have_one_hash, DEADLINE_S, "equal hashes")
 
 
+@pytest.mark.slow
 def test_members_that_lag_at_different_indexes_agree(tmp_path: Path) -> None:
     """Their snapshots are from one term, whose start none of them can know."""
     with Cluster(Kind.ETCDPY, tmp_path, 3, SHORT_TAIL, steady=False) as cluster:

@@ -19,7 +19,7 @@ from tests.harness.releases import PREVIOUS, unpack_release
 from tests.server.healing.diverging import diverge, is_refusing, make_cluster, swap
 from tests.server.healing.states import FEW_ENTRIES, set_v2, v2_values
 
-pytestmark = pytest.mark.parametrize("majority", ["this", "previous"])
+pytestmark = [pytest.mark.slow, pytest.mark.parametrize("majority", ["this", "previous"])]
 
 
 def mix(cluster: HealingCluster, majority: str) -> None:

@@ -14,6 +14,8 @@ from tests.harness.process import Kind
 from tests.harness.releases import PREVIOUS, unpack_release
 from tests.integration.upgrades import SHORT_TAIL, catch_up, restart_with
 
+pytestmark = pytest.mark.slow
+
 SNAPSHOT_COUNT = 10
 RAISED = f" to {LATEST}\n"
 READY = "ready to serve client requests"

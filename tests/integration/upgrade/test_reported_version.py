@@ -71,6 +71,7 @@ def check_reports(member: Member, version: str, line: str, storage: str) -> None
     assert f'etcd_cluster_version{{cluster_version="{line}"}} 1' in metrics
 
 
+@pytest.mark.slow
 def test_a_mixed_cluster_agrees_on_the_version_of_the_released_member(tmp_path: Path) -> None:
     released = unpack_release(PREVIOUS)
     flags = (f"--quota-backend-bytes={QUOTA}", "--strict-reconfig-check=false")

@@ -3,6 +3,8 @@
 from functools import partial
 from pathlib import Path
 
+import pytest
+
 from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import ROOT, wait_until
 from tests.harness.releases import PREVIOUS, PREVIOUS_LEVEL, unpack_release
@@ -16,6 +18,8 @@ from tests.integration.upgrades import (
     restart_with,
     wait_for_logs,
 )
+
+pytestmark = pytest.mark.slow
 
 
 def test_a_rolling_upgrade_and_downgrade_under_load(tmp_path: Path) -> None:

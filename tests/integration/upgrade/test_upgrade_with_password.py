@@ -10,6 +10,8 @@ from contextlib import ExitStack, contextmanager
 from itertools import count
 from pathlib import Path
 
+import pytest
+
 from etcdpy import Client
 from tests.harness.auth_requests import FAST_HASHES, basic
 from tests.harness.client import Connection
@@ -19,6 +21,8 @@ from tests.harness.ports import free_port
 from tests.harness.process import ROOT, Kind, Member, wait_until
 from tests.harness.releases import PREVIOUS, unpack_release
 from tests.integration.upgrades import restart_with
+
+pytestmark = pytest.mark.slow
 
 MACHINES = ("127.0.0.1", "127.0.0.2", "127.0.0.3")
 #: Each client makes this many requests before every restart.

@@ -33,6 +33,8 @@ from tests.integration.upgrades import (
 )
 from tests.server.healing.states import set_v2
 
+pytestmark = pytest.mark.slow
+
 #: A member that misses a window needs a snapshot.
 OPTIONS = ("--snapshot-count=200", "--experimental-snapshot-catchup-entries=100")
 TTL_S = 4

@@ -28,6 +28,8 @@ from tests.harness.restore_commands import etcdpy
 from tests.harness.shipping import wait_for_checkpoints
 from tests.server.healing.recover_command import recover
 
+pytestmark = pytest.mark.slow
+
 TTL_S = 120
 LARGE_BYTES = 400_000
 

@@ -10,6 +10,7 @@ from tests.server.audit.audited import Audited
 WITH_TTL = "value=a&ttl=60"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("before", "write", "results"),
     [

@@ -120,6 +120,7 @@ def test_a_sorted_listing_fetches_no_page_beyond_its_end(
     assert "continuation-token=b" in server.requests[-1].path
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "pages",
     [
@@ -203,6 +204,7 @@ def test_single_deletes_end_at_the_first_failure(server: Scripted, target: S3Tar
         target.delete(["a", "b", "c"])
 
 
+@pytest.mark.slow
 def test_replaced_credentials_are_read_after_any_rejection(
     server: Scripted, target: S3Target, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:

@@ -97,6 +97,7 @@ def check_each_interruption(old: SimulatedFiles) -> None:
             assert load(files.crash(0.0)) == expected, fault
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "version", [4, *(pytest.param(version, marks=pytest.mark.soak) for version in (1, 2, 3, 5))]
 )

@@ -61,6 +61,7 @@ def write_and_restart(data: str, wal: str) -> None:
     run(test)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("data", "wal"), PLACEMENTS)
 def test_a_restart_keeps_the_data(data: str, wal: str) -> None:
     write_and_restart(data, wal)

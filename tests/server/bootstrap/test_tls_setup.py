@@ -169,6 +169,7 @@ def test_the_allowed_client_names_reach_the_tls_settings(pair: Pair) -> None:
     assert clients.settings.allowed_cn == "a,b"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["cert_allowed_cn", "cert_allowed_hostname", "crl_file"])
 @pytest.mark.parametrize("role", ["client", "peer", "proxy"])
 def test_a_restriction_that_would_not_be_enforced_is_rejected(

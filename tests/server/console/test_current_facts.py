@@ -12,7 +12,7 @@ from tests.server.console.keys_page import KeysPage, OtherClient, enable_v2_auth
 pytest.importorskip("playwright")
 from playwright.sync_api import Page, Route, expect
 
-pytestmark = pytest.mark.etcd(enable_console=True)
+pytestmark = [pytest.mark.slow, pytest.mark.etcd(enable_console=True)]
 
 
 def test_what_is_in_an_expiring_directory_shows_when_it_ends(etcd: Etcd, page: Page) -> None:

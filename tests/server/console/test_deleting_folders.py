@@ -14,6 +14,8 @@ from tests.server.monitoring.report.reports import wait_for
 pytest.importorskip("playwright")
 from playwright.sync_api import Page, Route, expect
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.etcd(enable_console=True)
 def test_a_key_that_replaces_another_is_not_deleted_without_a_warning(

@@ -16,6 +16,8 @@ from tests.harness.process import Kind, wait_until
 from tests.server.console import top, traffic
 from tests.server.console.traffic import DEADLINE_S, HAMMER_ADDRESS, HAMMER_PREFIX, OTHER_COUNT
 
+pytestmark = pytest.mark.slow
+
 if TYPE_CHECKING:
     from playwright.sync_api import Page
 

@@ -14,7 +14,7 @@ from tests.server.console.keys_page import (
 pytest.importorskip("playwright")
 from playwright.sync_api import Page, expect
 
-pytestmark = pytest.mark.etcd(enable_console=True)
+pytestmark = [pytest.mark.slow, pytest.mark.etcd(enable_console=True)]
 
 both_apis = pytest.mark.parametrize("api", ["v3", "v2"])
 ALICE_V3 = pytest.mark.etcd(

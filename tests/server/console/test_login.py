@@ -10,6 +10,8 @@ from etcdpy import Client
 from etcdpy.testing import Etcd
 from tests.server.console.keys_page import KeysPage, http, put_v2
 
+pytestmark = pytest.mark.slow
+
 if TYPE_CHECKING:
     from playwright.sync_api import Page
 

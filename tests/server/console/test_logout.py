@@ -16,7 +16,7 @@ from tests.server.console.requests import CONSOLE, base64, log_in, send
 pytest.importorskip("playwright")
 from playwright.sync_api import Page, expect
 
-pytestmark = pytest.mark.etcd(enable_console=True)
+pytestmark = [pytest.mark.slow, pytest.mark.etcd(enable_console=True)]
 
 ROOT = ("root", "root")
 

@@ -14,6 +14,8 @@ from tests.server.console.keys_page import (
     put_v2,
 )
 
+pytestmark = pytest.mark.slow
+
 if TYPE_CHECKING:
     from playwright.sync_api import Page
 

@@ -11,6 +11,8 @@ from tests.server.console.keys_page import put_v2
 from tests.server.console.other_origin import open_at
 from tests.server.console.requests import base64, send
 
+pytestmark = pytest.mark.slow
+
 #: Writes one key in each way that a page has, and returns the ways that gave it a response.
 WRITE = """async (url) => {
     const put = (name) => JSON.stringify({key: btoa(name)});

@@ -23,6 +23,8 @@ from tests.server.console.browser import DESKTOP, PHONE, Pages, screenshot
 from tests.server.console.hostile_text import HOSTILE_PREFIX, MARKUP, assert_is_plain_text_that_fits
 from tests.server.console.requests import send
 
+pytestmark = pytest.mark.slow
+
 if TYPE_CHECKING:
     from playwright.sync_api import Page
 

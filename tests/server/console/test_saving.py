@@ -9,7 +9,7 @@ from tests.server.console.keys_page import KeysPage, OtherClient, http, put_v2
 pytest.importorskip("playwright")
 from playwright.sync_api import Page, Route, expect
 
-pytestmark = pytest.mark.etcd(enable_console=True)
+pytestmark = [pytest.mark.slow, pytest.mark.etcd(enable_console=True)]
 
 
 def ttl_of(etcd: Etcd, path: str) -> int | None:

@@ -9,6 +9,8 @@ from tests.server.console.browser import Pages
 from tests.server.console.other_origin import open_at
 from tests.server.v2.asking import ask
 
+pytestmark = pytest.mark.slow
+
 SCRIPT = "globalThis.hasRun = true"
 #: The key, the content type with which it is stored, and the value.
 STORED = (

@@ -14,6 +14,8 @@ from tests.server.console.browser import Pages, screenshot
 from tests.server.console.keys_page import KeysPage
 from tests.server.console.requests import CONSOLE, base64, send
 
+pytestmark = pytest.mark.slow
+
 expect = pytest.importorskip("playwright.sync_api").expect
 
 #: The settings that the console's guide asks for.

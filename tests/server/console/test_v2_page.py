@@ -15,7 +15,7 @@ from tests.server.console.keys_page import KeysPage, OtherClient, http, put_v2
 pytest.importorskip("playwright")
 from playwright.sync_api import Locator, Page, expect
 
-pytestmark = pytest.mark.etcd(enable_console=True)
+pytestmark = [pytest.mark.slow, pytest.mark.etcd(enable_console=True)]
 
 CLOCK = r"\d\d:\d\d:\d\d"
 

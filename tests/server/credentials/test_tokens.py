@@ -116,6 +116,7 @@ KEYS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("algorithm", KEYS)
 def test_any_member_with_the_key_can_verify_a_signed_token(algorithm: str) -> None:
     private, public = KEYS[algorithm]

@@ -136,6 +136,7 @@ def test_responses_are_not_delayed_by_nagles_algorithm(run: Run) -> None:
     run(main())
 
 
+@pytest.mark.slow
 def test_cancellation_at_any_moment_cleans_up(run: Run) -> None:
     async def live() -> None:
         async with Server(unsafe_no_fsync=True):
@@ -184,6 +185,7 @@ def test_the_end_of_the_loop_stops_a_forgotten_server() -> None:
         server.stop()
 
 
+@pytest.mark.slow
 def test_it_stops_cleanly_with_tls_connections(run: Run) -> None:
     """asyncio's TLS transports are stricter than uvloop's about calls after `close`."""
 

@@ -11,6 +11,8 @@ import pytest
 from etcdpy import Server
 from tests.server.embedded.helpers import ROOT, get, run_python
 
+pytestmark = pytest.mark.slow
+
 #: The child stalls before etcdpy's own fork handler, so it keeps all inherited descriptors.
 _SLOW_CHILD = """
 import os, warnings

@@ -52,6 +52,7 @@ def joining(seed: str, size: int, name: str, url: str = "") -> Server:
     return Server(name=name, listen_peer_urls=url, join=seed, cluster_size=size, **FAST)
 
 
+@pytest.mark.slow
 def test_a_cluster_replaces_an_empty_and_a_rolled_back_member(tmp_path: Path) -> None:
     with Cluster(auto_repair=True, **FAST) as cluster:
         server = next(one for one in cluster.servers if not control.status(one).is_leader)

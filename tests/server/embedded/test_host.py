@@ -13,6 +13,7 @@ from etcdpy.base.logs import NOTICE
 from tests.server.embedded.helpers import put, run_python
 
 
+@pytest.mark.slow
 def test_the_process_is_left_alone_and_exits_without_a_stop(tmp_path: Path) -> None:
     """The members take a snapshot, install one and restart from one."""
     temporary = tmp_path / "temporary"
@@ -50,6 +51,7 @@ threading.Thread(target=serve).start()
 """
 
 
+@pytest.mark.slow
 def test_it_serves_after_the_main_thread_has_ended() -> None:
     """From then on, Python's own thread pools reject all work."""
     done = run_python(_AFTER_THE_MAIN_THREAD)

@@ -14,6 +14,8 @@ from etcdpy.server.engine import log_shrinking
 from tests.server.engine.simulated_member import Disk, SimulatedMember, in_loop, running
 from tests.store.simulated_files import SimulatedFiles
 
+pytestmark = pytest.mark.slow
+
 CHANGES = ("create", "write", "truncate", "fdatasync", "fsync_dir", "rename", "unlink", "mkdir")
 
 

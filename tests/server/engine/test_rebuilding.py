@@ -149,6 +149,7 @@ def _losses(data: bytes, random: Random) -> Iterator[bytes | None]:
         yield (data[:begin] + fill(40) + data[begin + 40 :])[: len(data)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "seed", [*range(6), *[pytest.param(seed, marks=pytest.mark.soak) for seed in range(6, 200)]]
 )
@@ -168,6 +169,7 @@ def test_a_lost_index_is_derived_from_the_records(
             assert contents(store) == contents(original.save(store, directory)) == expected
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("age", [2**32 // 3 - 9, 2**32 - 9, 2**33, 2**40 + 5])
 @pytest.mark.parametrize("seed", range(4))
 def test_lost_indexes_are_derived_beyond_32_bits(seed: int, age: int) -> None:

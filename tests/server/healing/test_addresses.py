@@ -65,6 +65,7 @@ def count_mismatches(member):
     return metrics(member.client_url).get(("etcdpy_peer_refusals_total", "member id"), 0)
 
 
+@pytest.mark.slow
 def test_one_then_all_addresses_change_and_a_disk_is_lost_afterwards(cluster):
     a, b, c = cluster.start().members
     a.kill()
@@ -86,6 +87,7 @@ def test_one_then_all_addresses_change_and_a_disk_is_lost_afterwards(cluster):
     assert registered(cluster)[b.name] == b.peer_url
 
 
+@pytest.mark.slow
 def test_members_swap_addresses_and_one_takes_that_of_a_dead_member(cluster):
     a, b, c = cluster.start().members
     move(cluster, {a: b.peer_port, b: a.peer_port})

@@ -1,11 +1,15 @@
 """Backups rest only on members that are known to be right."""
 
+import pytest
+
 from etcdpy import Client
 from etcdpy.client.admin.maintenance_calls import Alarm
 from tests.cli.etcdctl.in_process import run as etcdctl
 from tests.harness.deadlines import DEADLINE_S
 from tests.harness.healing import KEYS, HealingCluster, keys_of
 from tests.harness.shipping import wait_until_shipped
+
+pytestmark = pytest.mark.slow
 
 
 def test_a_diverged_member_ships_no_backup_and_is_not_shown_as_voting(tmp_path):

@@ -27,6 +27,8 @@ from tests.server.healing.states import (
     v2_values,
 )
 
+pytestmark = pytest.mark.slow
+
 
 def is_logged(cluster, text):
     """Search the members' logs, including those of their earlier processes."""

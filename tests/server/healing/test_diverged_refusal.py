@@ -39,6 +39,7 @@ def curl(member, method, path, body=None):
         return connection.request(method, path, body, CURL)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("method", "path"),
     [
@@ -69,6 +70,7 @@ def test_the_console_shows_no_keys(cluster, path):
     assert (response.status, CAUSE in response.json()["cause"]) == (500, True)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("path", "body"),
     [
@@ -118,6 +120,7 @@ def test_our_client_writes_through_another_member(cluster):
             client.put("ours", "value")
 
 
+@pytest.mark.slow
 @pytest.mark.needs("etcdctl")
 def test_the_go_client_writes_and_reads_through_another_member(cluster):
     first, _, marked = cluster.members
@@ -127,6 +130,7 @@ def test_the_go_client_writes_and_reads_through_another_member(cluster):
         subprocess.run(arguments, check=True, capture_output=True)
 
 
+@pytest.mark.slow
 def test_the_proxies_write_through_another_member(cluster, tmp_path):
     first, _, marked = cluster.members
     options = ("--proxy-refresh-interval=20", "--proxy-failure-wait=20")  # it picks a member anew
@@ -146,6 +150,7 @@ def test_the_proxies_write_through_another_member(cluster, tmp_path):
         client.put("proxied", "value")
 
 
+@pytest.mark.slow
 @pytest.mark.needs("etcdctl")
 def test_a_client_of_the_gateway_connects_again_and_reaches_another_member(cluster, tmp_path):
     first, _, marked = cluster.members

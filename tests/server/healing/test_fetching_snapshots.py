@@ -64,6 +64,7 @@ def files_of(member):
     return {path: path.read_bytes() for path in paths if path.is_file()}
 
 
+@pytest.mark.slow
 def test_the_writes_that_only_the_damaged_member_has_survive(cluster):
     a, b, c = start(cluster)
     ids = {name: one["id"] for name, one in cluster.listed().items()}

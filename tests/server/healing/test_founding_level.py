@@ -1,5 +1,7 @@
 """A cluster that --join has founded can repair a founder from its first moment."""
 
+import pytest
+
 from tests.harness.healing import (
     HealingCluster,
     check_replaced,
@@ -8,6 +10,8 @@ from tests.harness.healing import (
     write_keys,
 )
 from tests.harness.process import LISTEN_MS
+
+pytestmark = pytest.mark.slow
 
 HOUR_S = 3600
 #: The member responds to the other founders, but does not get as far as starting.

@@ -35,6 +35,7 @@ def relaunch(cluster, *options):
         member.launch()
 
 
+@pytest.mark.slow
 def test_after_all_disks_are_lost_one_member_restores_with_the_operators_consent(tmp_path):
     backup = tmp_path / "backup"
     with HealingCluster(tmp_path, 3, f"--backup-url={backup}", size=3) as cluster:

@@ -33,6 +33,8 @@ from tests.harness.process import Kind, Member, wait_until
 from tests.harness.secure import Files, SecureCluster
 from tests.integration.storage.damage import read_files
 
+pytestmark = pytest.mark.slow
+
 EVICT_AFTER_S = "etcdpy.server.healing.planner.EVICT_AFTER_S"
 TOKEN = "0123456789abcdef" * 4
 

@@ -57,6 +57,7 @@ def ask_waiting_member(directory, scheme, body, headers=None, **settings):
     return responses[0]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("scheme", "verifies", "is_trusted"),
     [("https", True, True), ("https", False, False), ("http", True, False)],

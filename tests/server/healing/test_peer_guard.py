@@ -26,7 +26,10 @@ VALUE = "confidential"
 SOURCES = ("file", "v2", "v3")
 
 # etcdctl leaves its sockets to the end of the process.
-pytestmark = pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning"),
+]
 
 
 def password_flag(directory: Path, password: str = PASSWORD) -> str:

@@ -45,6 +45,7 @@ def ask(url: str, request: JoinRequest | None) -> JoinResponse:
     return asyncio.run(fetch())
 
 
+@pytest.mark.slow
 def test_a_process_without_the_token_gets_neither_data_nor_a_store_id(cluster):
     a, b, c = cluster.members
     assert [keys_of(member) for member in cluster.members] == [KEYS] * 3
@@ -74,6 +75,7 @@ def test_a_process_without_the_token_gets_neither_data_nor_a_store_id(cluster):
     check_replaced(cluster, c)
 
 
+@pytest.mark.slow
 def test_members_that_have_met_need_no_common_token(cluster, tmp_path):
     a, b, c = cluster.members
     assert [keys_of(member) for member in cluster.members] == [KEYS] * 3
@@ -111,6 +113,7 @@ def test_a_joiner_shows_its_store_id_only_to_a_holder_of_the_token():
     assert not any(request.store_id[8:].hex() in one for one in received)
 
 
+@pytest.mark.slow
 def test_members_that_were_replaced_can_be_restored_one_by_one(tmp_path):
     (tmp_path / "token").write_bytes(TOKEN)
     with HealingCluster(tmp_path, 3, f"--join-token-file={tmp_path / 'token'}") as cluster:

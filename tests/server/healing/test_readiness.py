@@ -20,6 +20,8 @@ from tests.harness.healing import (
     wipe,
 )
 
+pytestmark = pytest.mark.slow
+
 READY = b"READY=1"
 NEVER_PROMOTE = dict.fromkeys(QUICK, 3600)
 PAIR = {"key": "Zm9v", "value": "YmFy"}  # foo and bar

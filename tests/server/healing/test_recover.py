@@ -33,6 +33,8 @@ from tests.harness.process import Kind, wait_until
 from tests.harness.shipping import wait_until_shipped
 from tests.server.healing.recover_command import recover
 
+pytestmark = pytest.mark.slow
+
 ACCEPT = "--accept-data-loss"
 #: A survey must not report a member as lost because the machine is busy.
 CONSTANTS = {

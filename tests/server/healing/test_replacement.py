@@ -26,6 +26,8 @@ from tests.harness.process import LISTEN_MS, ROOT, Kind, run_to_end, wait_until
 from tests.harness.releases import RELEASE_1, unpack_release
 from tests.integration.storage.damage import flip, read_files, records_of, segments_of
 
+pytestmark = pytest.mark.slow
+
 NOT_STRICT = "--strict-reconfig-check=false"  # or a manual change waits for five seconds
 NO_PROMOTION = {"etcdpy.server.healing.planner.PROMOTE_AFTER_S": 3600}
 

@@ -92,6 +92,7 @@ DAMAGE: dict[str, tuple[RepairKind, Callable[[SimulatedMember], tuple[str, int |
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("damage", DAMAGE)
 @in_loop
 async def test_after_a_pass_a_restart_finds_no_damage(damage: str) -> None:

@@ -22,7 +22,7 @@ PRELUDE = """
     slow_disk.INTERVAL_MS, slow_disk_rule.SLOW_FOR_S = 100, 1
 """
 
-pytestmark = pytest.mark.interpreted
+pytestmark = [pytest.mark.slow, pytest.mark.interpreted]
 
 
 def arguments_with_prelude(arguments):

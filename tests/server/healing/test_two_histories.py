@@ -48,6 +48,7 @@ def test_a_damaged_member_does_not_join_a_cluster_that_was_founded_again(tmp_pat
         assert salvaged_keys(a.data_dir, tmp_path / "db") >= {*KEYS[1:]}
 
 
+@pytest.mark.slow
 def test_empty_members_found_no_cluster_beside_one_that_waits_for_a_snapshot(tmp_path):
     with HealingCluster(tmp_path, 3, *FEW_ENTRIES, steady=False) as cluster:
         a, b, c = cluster.start().members
@@ -75,6 +76,7 @@ def test_empty_members_found_no_cluster_beside_one_that_waits_for_a_snapshot(tmp
         check_replaced(cluster, b, KEYS + later)
 
 
+@pytest.mark.slow
 def test_evidence_of_a_cluster_outlasts_a_restart_until_all_directories_are_emptied(tmp_path):
     with HealingCluster(tmp_path, 3, steady=False) as cluster:
         a, b, c = cluster.start().members

@@ -19,6 +19,8 @@ from tests.integration.storage.damage import compact, flip, put, records_of, seg
 from tests.integration.storage.members import version_files
 from tests.integration.storage.served import DEADLINE_S, Served, UnreadableError, call
 
+pytestmark = pytest.mark.slow
+
 VALUES = {name: random.Random(name).randbytes(3000) for name in (b"a", b"b", b"c", b"d", b"e")}
 GONE = random.Random(0).randbytes(BATCH_BYTES)
 QUICK = {

@@ -29,7 +29,7 @@ from tests.harness.deadlines import DEADLINE_S
 from tests.server.member.mixed_actions import Actions
 from tests.server.member.with_flags import running
 
-pytestmark = pytest.mark.interpreted
+pytestmark = [pytest.mark.slow, pytest.mark.interpreted]
 
 #: A level container may differ by this many items, such as timers. Keep it below the rounds.
 NOISE_COUNT = 4

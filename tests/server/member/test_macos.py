@@ -5,10 +5,14 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from tests.harness import macos
 from tests.harness.deadlines import DEADLINE_S
 from tests.harness.prelude import PreludeMember
 from tests.harness.process import ROOT, Kind
+
+pytestmark = pytest.mark.slow
 
 
 def test_a_member_serves_etcdctl_and_keeps_its_data(tmp_path: Path) -> None:

@@ -18,6 +18,8 @@ from tests.harness.process import ROOT
 from tests.server.monitoring.report.samples import merge
 from tests.server.monitoring.served import Served
 
+pytestmark = pytest.mark.slow
+
 #: In these states, only its peers can send a member's part of the report to a client.
 CLOSED = (State.SUSPENDED, State.REPAIRING, State.WAITING, State.STARTING)
 CONSOLE = ROOT / "etcdpy/server/console/static/pages/overview/health.js"

@@ -16,6 +16,8 @@ from tests.harness.process import Kind, Member, run_to_end, wait_until
 from tests.harness.releases import PREVIOUS, RELEASE_1, unpack_release
 from tests.server.backup.shipping.helpers import Backup, put, served, start, wait_shipped
 
+pytestmark = pytest.mark.slow
+
 SAVED = "saved snapshot"
 
 

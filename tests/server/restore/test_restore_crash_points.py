@@ -90,6 +90,7 @@ def repeat_if_unfinished(
     return state
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("wal_path", "stride"),
     [("", 3), *(pytest.param(path, 1, marks=pytest.mark.soak) for path in ("", "/log"))],
@@ -110,6 +111,7 @@ def test_an_interrupted_restore_never_starts_and_can_be_repeated(
     assert states == {"untouched", "refused", "complete"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("stride", [7, pytest.param(1, marks=pytest.mark.soak)])
 def test_the_repetition_of_a_restore_can_be_interrupted_too(
     runner: asyncio.Runner, backup: Path, stride: int

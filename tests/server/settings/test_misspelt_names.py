@@ -121,12 +121,14 @@ def check_key(row, value):
         assert f'"{right}"' in error.partition(";")[2], name
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("check_source", [check_flag, check_variable, check_key])
 def test_every_misspelt_setting_stops_the_start_with_its_right_name(check_source):
     for row in SETTINGS:
         check_source(row, changing_value(row))
 
 
+@pytest.mark.slow
 def test_no_misspelling_stops_the_start_if_the_setting_is_given_or_would_not_change():
     for row in FIELDS:
         if row.flag in ("feature-gates", "cluster-size"):  # these depend on other settings
@@ -180,6 +182,7 @@ def test_the_remedy_for_a_data_directory_does_not_lead_to_an_empty_one(tmp_path)
         assert "first move the data" in error
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_file", [False, True])
 def test_the_member_stops_and_hides_the_value(has_file: bool, tmp_path: Path) -> None:
     # This second mistake is found later, and ends a member that has overlooked the first.
@@ -249,6 +252,7 @@ _OTHER_PROGRAMS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("program", _OTHER_PROGRAMS)
 def test_the_variables_of_other_programs_stop_nothing(program: str) -> None:
     for value in VALUES:

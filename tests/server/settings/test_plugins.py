@@ -10,6 +10,8 @@ import pytest
 from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import ROOT
 
+pytestmark = pytest.mark.slow
+
 #: Follows Logfire's rule for the models that it records.
 RECORDING = """
 class Recorder:

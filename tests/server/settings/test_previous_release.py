@@ -17,6 +17,8 @@ from etcdpy.server.settings.renamed import SETTINGS
 from tests.harness.process import ROOT
 from tests.harness.releases import PREVIOUS, read_released, unpack_release
 
+pytestmark = pytest.mark.slow
+
 URL = "http://127.0.0.1:1"
 #: Values by the name of their type. Each is also given to settings of other types.
 TEXTS = {

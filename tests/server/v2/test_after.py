@@ -136,6 +136,7 @@ def test_a_wait_does_not_delay_the_stop(server):
         finish(connection)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("count", "size", "is_shared"),
     [(400, 1, True), (2000, 1, True), (2000, 400, True), (2000, 600, False), (20_001, 1, False)],

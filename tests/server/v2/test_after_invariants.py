@@ -301,6 +301,7 @@ def flatten(node: dict, lenient: set[str]):
         yield from flatten(child, lenient)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "seed", [0, 1, *(pytest.param(n, marks=pytest.mark.soak) for n in range(2, 40))]
 )

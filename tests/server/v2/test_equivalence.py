@@ -3,6 +3,8 @@
 import itertools
 import random
 
+import pytest
+
 from etcdpy.base.errors import EtcdError
 from etcdpy.base.go.gojson.writer import PIECE_BYTES, escape_in_pieces, format_time, quote
 from etcdpy.http.messages import form
@@ -104,6 +106,7 @@ def test_events_are_rendered_as_by_the_oracle():
         assert render_event(event) == oracle.render_event(event), event
 
 
+@pytest.mark.slow
 def test_binary_text_is_quoted_as_by_the_oracle_wherever_a_piece_ends():
     source = random.Random(5)
     pieces = [*TEXT_PIECES, b"?", b"\\ufffd", b"\x80", b"\xbf", b"\xf0\x9f", b"\xed\xa0\x80"]

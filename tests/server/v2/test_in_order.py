@@ -2,9 +2,13 @@
 
 from concurrent.futures import ThreadPoolExecutor
 
+import pytest
+
 from tests.harness.cluster import Cluster
 from tests.harness.process import Kind
 from tests.harness.releases import PREVIOUS, unpack_release
+
+pytestmark = pytest.mark.slow
 
 
 def test_a_post_skips_the_names_that_are_taken(tmp_path):

@@ -75,6 +75,7 @@ def escaped(server: ServerThread, monkeypatch: pytest.MonkeyPatch) -> list[int]:
     return sizes
 
 
+@pytest.mark.slow
 @pytest.mark.interpreted
 def test_a_listing_escapes_its_values_in_slices(server: ServerThread, escaped: list[int]) -> None:
     for name in (b"/bin/a", b"/bin/b"):
@@ -84,6 +85,7 @@ def test_a_listing_escapes_its_values_in_slices(server: ServerThread, escaped: l
     assert max(escaped) < MIB // 4
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("query", [b"", b"?quorum=true", b"?after=0"])
 @pytest.mark.interpreted
 def test_a_read_escapes_its_value_in_slices(
@@ -195,6 +197,7 @@ def test_a_watch_that_has_half_closed_gets_a_large_past_event(
     assert unchunked(reply.data)[1] == last_event(server)
 
 
+@pytest.mark.slow
 @pytest.mark.interpreted
 def test_a_stream_that_is_behind_gets_more_than_a_slice_in_each_iteration(
     server: ServerThread, escaped: list[int]
@@ -300,6 +303,7 @@ def test_writes_do_not_outrun_the_history_while_an_event_is_rendered(server: Ser
     assert 0 < tree.index - since < 1000
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("size", "step_s"), [(4 * MIB, 0), (4 * MIB + 1, 1)], ids=["at once", "in long steps"]
 )
@@ -321,6 +325,7 @@ def test_a_long_poll_that_is_behind_makes_writers_wait(
     assert len(escaped) == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "target",
     [

@@ -52,6 +52,7 @@ def is_any_listing_open(server: MemberThread) -> bool:
     return bool(server.call(lambda: server.backend.tree.old_values.is_wanted))
 
 
+@pytest.mark.slow
 def test_the_body_is_the_listing_and_the_connection_stays_open(server: MemberThread) -> None:
     first = request(target=TARGET, is_last=False)
     head, body, rest = unchunked(exchange(server.port, first + request(target=TARGET)).data)
@@ -72,6 +73,7 @@ def test_a_large_non_recursive_listing_is_streamed_too(server: MemberThread) -> 
     assert len(nodes) == FILES
 
 
+@pytest.mark.slow
 def test_an_http_1_0_listing_ends_with_the_connection(server: MemberThread) -> None:
     data = exchange(server.port, b"GET %b HTTP/1.0\r\nConnection: keep-alive\r\n\r\n" % TARGET)
     assert b"Transfer-Encoding" not in data.data
@@ -79,6 +81,7 @@ def test_an_http_1_0_listing_ends_with_the_connection(server: MemberThread) -> N
     assert data.body == expected(server)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "target", [TARGET, b"/v2/raw/", b"/v2/raw/d000/", b"/v2/raw/d000/?after=0", b"/v2/keys/long"]
 )
@@ -92,6 +95,7 @@ def test_an_http_1_0_client_gets_a_length_so_that_it_notices_a_cut(
     assert not is_any_listing_open(server)
 
 
+@pytest.mark.slow
 def test_the_length_of_a_listing_holds_while_its_keys_change(server: MemberThread) -> None:
     tree = server.backend.tree
     before = expected(server)
@@ -129,11 +133,13 @@ def test_a_key_that_is_about_to_expire_is_read_with_a_ttl(overdue_s: float) -> N
             assert body.count(b'"ttl":1,') == body.count(b'"expiration"') > 0
 
 
+@pytest.mark.slow
 def test_a_half_closed_client_gets_the_whole_listing(server: MemberThread) -> None:
     reply = exchange(server.port, request(target=TARGET, is_last=False), half_close=True)
     assert unchunked(reply.data)[1] == expected(server)
 
 
+@pytest.mark.slow
 def test_a_malformed_unread_body_closes_the_connection_after_the_listing(
     server: MemberThread,
 ) -> None:
@@ -144,6 +150,7 @@ def test_a_malformed_unread_body_closes_the_connection_after_the_listing(
     assert body == expected(server)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("version", [b"1.0", b"1.1"])
 def test_head_has_no_body(server: MemberThread, version: bytes) -> None:
     data = exchange(
@@ -155,6 +162,7 @@ def test_head_has_no_body(server: MemberThread, version: bytes) -> None:
     assert not is_any_listing_open(server)
 
 
+@pytest.mark.slow
 def test_a_slow_client_sees_one_index_and_blocks_no_other(server: MemberThread) -> None:
     before = expected(server)
     with small_buffer(server.port) as sock:

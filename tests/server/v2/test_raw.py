@@ -38,6 +38,7 @@ def ask(request, server):
         yield partial(asking.ask, proxy.port)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", [1, 2049, 70_000, 300_000, BODY_BYTES_MAX])
 def test_any_bytes_are_stored_and_returned(ask, size):
     value = (ALL_BYTES * (size // 256 + 1))[:size]
@@ -118,6 +119,7 @@ def test_printf_decodes_a_listing(server, shell):
     assert decoded.stdout == b"a=1\n\\|" + value + b"|"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("method", "target", "body", "headers", "code"),
     [

@@ -191,6 +191,7 @@ def test_a_paused_stream_gets_every_event_in_order_or_ends(count: int, sent_coun
     assert len(client.unwatched) == len(client.ends) == (not is_whole)
 
 
+@pytest.mark.slow
 @pytest.mark.interpreted
 def test_streams_that_pause_at_random_share_a_limit_and_miss_nothing(monkeypatch) -> None:
     monkeypatch.setattr(watch, "BACKLOG_BYTES_MAX", 20_000)
@@ -388,6 +389,7 @@ def test_http_1_0_watch_has_no_chunks_and_closes(server: MemberThread) -> None:
     assert json.loads(body)["action"] == "set"
 
 
+@pytest.mark.slow
 def test_an_unread_stream_holds_up_no_write_and_then_catches_up(
     server: MemberThread,
 ) -> None:
@@ -412,6 +414,7 @@ def test_an_unread_stream_holds_up_no_write_and_then_catches_up(
     assert indexes == list(range(indexes[0], indexes[0] + 401))
 
 
+@pytest.mark.slow
 def test_streams_that_resume_after_large_values_need_little_memory(server: MemberThread) -> None:
     with ExitStack() as stack:
         streams = [stack.enter_context(open_watch(server, b"&stream=true")) for _ in range(8)]

@@ -70,6 +70,7 @@ def effect_of(request: Any, *, is_in_txn: bool = False) -> list[Any]:
     return [outcome, outcome_of(caller, rpc.RangeRequest(**ALL))]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", METHODS, ids=lambda kind: kind.__name__)
 def test_every_field_has_an_effect_and_the_same_one_in_a_transaction(kind: Any) -> None:
     base = ALL if kind is rpc.RangeRequest else {"key": b"a"}

@@ -32,6 +32,7 @@ def small_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(system_memory, "find_usable_bytes", lambda: 256 * MIB)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("noisy_count", [20, 200])
 @pytest.mark.parametrize(("method", "request_"), LISTS)
 def test_the_values_loaded_do_not_grow_with_the_clients(noisy_count, method, request_) -> None:
@@ -53,6 +54,7 @@ def test_unread_lookups_are_bounded_too() -> None:
     assert caller.server._sender.buffered_bytes <= member.memory.used_bytes + MIB // 8
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["bystander", "noisy"])
 def test_a_small_list_passes_the_large_ones(name: str) -> None:
     member = Member()
@@ -67,6 +69,7 @@ def test_a_large_list_of_another_client_does_not_wait() -> None:
     assert len(response.kvs) == KEY_COUNT
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("method", "request_"), LISTS)
 def test_a_compaction_affects_neither_a_waiting_list_nor_a_begun_one(method, request_) -> None:
     member = Member()
@@ -106,6 +109,7 @@ def test_a_stalled_reader_is_reset_only_if_others_wait() -> None:
     assert stream in caller.was_reset
 
 
+@pytest.mark.slow
 def test_a_slow_reader_is_not_reset() -> None:
     member = Member()
     ((caller, stream),) = member.stall(1)

@@ -1,5 +1,6 @@
 """Responses match protobuf's encoding, and are measured in slices and sent in pieces."""
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -46,6 +47,7 @@ def finish(work: Work[ResponseBody]) -> tuple[ResponseBody, int]:
         slices += 1
 
 
+@pytest.mark.slow
 @given(TXNS)
 def test_a_response_matches_protobufs_encoding(result: Result) -> None:
     backend = SmallBackend()
@@ -57,6 +59,7 @@ def test_a_response_matches_protobufs_encoding(result: Result) -> None:
     assert body.size == len(data)
 
 
+@pytest.mark.slow
 @given(TXNS)
 def test_a_short_response_matches_the_general_encoding(result: Result) -> None:
     fields = maybe_encode_short(result)

@@ -225,6 +225,7 @@ def serve(seed: int, limits: RequestLimits) -> tuple[list[object], list[bytes], 
     return outcomes, backend.log, state_of(machine)
 
 
+@pytest.mark.slow
 @pytest.mark.interpreted
 @pytest.mark.parametrize(
     ("seed", "limits"),

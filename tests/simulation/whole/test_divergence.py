@@ -34,6 +34,7 @@ MUTANTS = {
 }
 
 
+@pytest.mark.soak
 @pytest.mark.parametrize("mutant", MUTANTS)
 def test_the_checker_notices_a_broken_rule_of_divergence(mutant):
     scenario, violation, code = MUTANTS[mutant]

@@ -2,6 +2,8 @@
 
 import re
 
+import pytest
+
 from tests.simulation.whole.launch import BROKEN, simulate
 
 #: No start finds the record of the one before it.
@@ -12,6 +14,7 @@ bootstrap.read_records = lambda *_: FoundRecords(None)
 """
 
 
+@pytest.mark.soak
 def test_the_checker_notices_a_flag_that_acts_again():
     run = simulate("forcing.a_flag_that_stays_acts_once", program=("-c", BROKEN.format(FORGETFUL)))
     assert re.search("was forced again|does not serve after", run.stdout), run

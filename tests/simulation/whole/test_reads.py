@@ -40,6 +40,7 @@ DEFECTS = {
 }
 
 
+@pytest.mark.soak
 @pytest.mark.parametrize("defect", DEFECTS)
 def test_the_checker_notices_a_broken_rule_of_reads(defect):
     name, violation, code = DEFECTS[defect]

@@ -135,6 +135,7 @@ STALLS_SEED = "15"
 PASSWORD_SEED = "1"
 
 
+@pytest.mark.soak
 def test_the_same_seed_gives_the_same_trace():
     runs = [simulate(*order) for order in (("1", "2", "15"), ("15", "2", "1"))]
     assert [run.returncode for run in runs] == [0, 0], runs
@@ -143,6 +144,7 @@ def test_the_same_seed_gives_the_same_trace():
     assert first["1"] != first["2"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("run_name", "limit"),
     [
@@ -163,7 +165,7 @@ def test_a_documented_limit_is_no_violation(run_name, limit):
 
 
 #: Scenarios that show a fault of the product which is not fixed yet. Timing decides their result.
-#: `make qualify` fails for each one that `tools/qualify/parts.py` does not allow.
+#: CI fails for each one that `tests/harness/skips.py` does not expect.
 OPEN_FAULTS = {
     "links.a_leader_keeps_its_term_while_its_links_are_full_for_minutes": (
         "a leader can lose its term on full links of 16 kbit/s"
@@ -171,6 +173,7 @@ OPEN_FAULTS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", directed.list_names())
 def test_directed_scenario(name):
     violation = find_violation(name)
@@ -179,6 +182,7 @@ def test_directed_scenario(name):
     assert not violation, f"repeat: python -m tests.simulation.whole --trace {name}"
 
 
+@pytest.mark.soak
 def test_the_checker_notices_an_election_that_does_not_wait_for_all_voters():
     name = "old_copies.an_old_copy_and_a_lagging_member_wait_for_the_third"
     defect = "from etcdpy.consensus import election; election._awaits_all_voters = lambda _: False"
@@ -186,6 +190,7 @@ def test_the_checker_notices_an_election_that_does_not_wait_for_all_voters():
     assert "an old copy has lost the writes" in run.stdout, run
 
 
+@pytest.mark.soak
 def test_the_checker_notices_the_deletion_of_the_last_copy():
     case = "auto-repair:empty,empty,damaged"
     assert not find_violation(case)
@@ -193,12 +198,14 @@ def test_the_checker_notices_the_deletion_of_the_last_copy():
     assert "the last copy of the acknowledged writes" in run.stdout, run
 
 
+@pytest.mark.soak
 def test_a_rollback_does_not_excuse_the_deletion_of_the_last_copy():
     name = "recoveries.a_damaged_member_keeps_the_writes_that_two_old_copies_lack"
     run = simulate(name, program=("-c", BROKEN.format(CARELESS)))
     assert re.search("the last copy of .* was deleted", run.stdout), run
 
 
+@pytest.mark.soak
 @pytest.mark.parametrize(
     ("statement", "is_violation"),
     [("time.sleep(5)", False), ("log.warning('the member is restoring its cluster from /')", True)],
@@ -211,6 +218,7 @@ def test_the_checker_tells_a_restore_from_its_quotation(statement, is_violation)
     assert run.returncode == is_violation, run
 
 
+@pytest.mark.soak
 def test_the_checker_notices_reckless_advice():
     defect = (
         "from etcdpy.server.healing import continuity;"
@@ -221,6 +229,7 @@ def test_the_checker_notices_reckless_advice():
     assert "advises destroying the last copy" in run.stdout, run
 
 
+@pytest.mark.soak
 def test_the_checker_notices_two_holders_and_a_repeated_write():
     assert not find_violation(STALLS_SEED)
     run = simulate(STALLS_SEED, program=("-c", BROKEN.format(HASTY)))
@@ -228,6 +237,7 @@ def test_the_checker_notices_two_holders_and_a_repeated_write():
         assert text in run.stdout, run
 
 
+@pytest.mark.soak
 @pytest.mark.parametrize("violation", V2_DEFECTS)
 def test_the_checker_notices_wrong_v2_watches_and_ttls(violation):
     modules = "expiry, history, outages, past_event_paths as paths"
@@ -236,6 +246,7 @@ def test_the_checker_notices_wrong_v2_watches_and_ttls(violation):
     assert violation in run.stdout, run
 
 
+@pytest.mark.soak
 def test_the_checker_notices_members_that_trust_their_own_clocks():
     defect = (
         "from etcdpy.cluster.membership.cluster_clock import ClusterClock;"
@@ -251,6 +262,7 @@ def test_the_checker_notices_members_that_trust_their_own_clocks():
         assert re.search(f"{name} FAILED: .* s {violation}", run.stdout), run
 
 
+@pytest.mark.soak
 @pytest.mark.parametrize("violation", AFTER_DEFECTS)
 def test_the_checker_notices_a_wrong_read_with_after(violation):
     imports = "from etcdpy.server.v2 import keys_api, listing_body, waiting"
@@ -261,6 +273,7 @@ def test_the_checker_notices_a_wrong_read_with_after(violation):
     assert violation in run.stdout, run
 
 
+@pytest.mark.soak
 def test_the_checker_notices_a_member_that_serves_before_it_has_a_password():
     defect = (
         "from etcdpy.server.member.servers import Servers; start = Servers.start\n"
@@ -272,11 +285,13 @@ def test_the_checker_notices_a_member_that_serves_before_it_has_a_password():
     assert "has reached the keys through" in run.stdout, run
 
 
+@pytest.mark.soak
 def test_the_checker_notices_a_lock_that_no_client_gets():
     run = simulate(STALLS_SEED, program=("-c", BROKEN.format(DEAF)))
     assert "does not get /lock after the faults" in run.stdout, run
 
 
+@pytest.mark.soak
 @pytest.mark.parametrize("defect", RESENDING_DEFECTS)
 def test_the_checker_notices_a_broken_rule_of_resending(defect):
     name, violation, code = RESENDING_DEFECTS[defect]
@@ -284,16 +299,19 @@ def test_the_checker_notices_a_broken_rule_of_resending(defect):
     assert re.search(violation, run.stdout), run
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", [PLAIN_FAILOVER, SNAPSHOT_FAILOVER])
 def test_writes_survive_a_failover_exactly_once(name):
     assert not find_violation(name), f"repeat: python -m tests.simulation.whole --trace {name}"
 
 
+@pytest.mark.slow
 def test_the_state_of_its_socket_shows_that_a_client_has_left():
     run = simulate(PLAIN_FAILOVER, program=("-c", BROKEN.format(RESENDING + UNREAD_EOF)))
     assert run.returncode == 0, run
 
 
+@pytest.mark.slow
 def test_an_eof_shows_that_a_client_has_left():
     run = simulate(PLAIN_FAILOVER, program=("-c", BROKEN.format(RESENDING + NO_TCP_INFO)))
     assert run.returncode == 0, run

@@ -65,6 +65,7 @@ def test_the_migration_moves_only_its_own_files(tmp_path: Path) -> None:
     check_untouched(added)
 
 
+@pytest.mark.slow
 def test_a_directory_is_verified_salvaged_and_copied(saved: Saved, tmp_path: Path) -> None:
     path = shutil.copytree(saved.data_dir, tmp_path / "source")
     copy = tmp_path / "data"
@@ -83,6 +84,7 @@ def test_a_directory_is_verified_salvaged_and_copied(saved: Saved, tmp_path: Pat
     check_untouched(added)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", ["snapshot restore", "import", "restore"])
 def test_a_failed_restore_is_repeated(saved: Saved, tmp_path: Path, command: str) -> None:
     added = litter_empty_layout(tmp_path / "data")
@@ -100,6 +102,7 @@ def test_a_failed_restore_is_repeated(saved: Saved, tmp_path: Path, command: str
     check_untouched(added)
 
 
+@pytest.mark.slow
 def test_a_directory_of_etcd_is_imported(tmp_path: Path) -> None:
     source = save_directory(tmp_path / "etcd", [put(b"kept", b"value")])
     added = litter(source)

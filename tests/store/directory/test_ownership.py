@@ -14,7 +14,10 @@ from tests.store.saved import SNAPSHOTS, Saved, check_data, etcdpy, failed_start
 OTHER_ID = 54321
 IS_ROOT = os.geteuid() == 0
 needs_root = pytest.mark.skipif(not IS_ROOT, reason="only root can change a file's owner")
-pytestmark = pytest.mark.skipif(IS_ROOT and not shutil.which("setpriv"), reason="needs setpriv")
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.skipif(IS_ROOT and not shutil.which("setpriv"), reason="needs setpriv"),
+]
 
 
 class Unprivileged(Member):

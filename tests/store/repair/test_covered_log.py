@@ -44,6 +44,7 @@ def test_older_segments_are_read_up_to_a_limit(
     assert reopen(member) in (range(3, 56) if bytes_max == 1000 else [2])
 
 
+@pytest.mark.slow
 def test_the_covered_log_is_right_after_any_history() -> None:
     for seed in range(40):
         source = random.Random(seed)

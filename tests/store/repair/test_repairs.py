@@ -93,6 +93,7 @@ def flip_entry(member: Member, index: int) -> None:
     member.files.flip(path, member.files.peek(path).index(text))
 
 
+@pytest.mark.slow
 @LAYOUTS
 @pytest.mark.parametrize("first", sampled(range(5), 5))
 def test_a_flip_in_the_log_is_repaired_unless_it_follows_the_newest_snapshot(
@@ -110,6 +111,7 @@ def test_a_flip_in_the_log_is_repaired_unless_it_follows_the_newest_snapshot(
                     assert path in str(member.findings[0])
 
 
+@pytest.mark.slow
 def test_a_flip_in_any_other_file_is_repaired() -> None:
     original = with_two_snapshots(ONE_SEGMENT)
     intact = original.files.contents()
@@ -124,6 +126,7 @@ def test_a_flip_in_any_other_file_is_repaired() -> None:
             assert member.data_dir.repairs.total() == is_checked
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", [FORMAT_NAME, STORE_NAME])
 def test_every_flip_and_cut_of_a_format_file_is_undone_from_the_other(name: str) -> None:
     original = stop(started(ONE_SEGMENT))
@@ -218,6 +221,7 @@ def test_a_frame_with_the_last_entries_is_never_skipped() -> None:
     assert not try_start(member)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("limits", sampled([ONE_SEGMENT, SEGMENTS], 2))
 def test_an_interrupted_repair_is_repeated(limits: Limits) -> None:
     original = with_two_snapshots(limits)
@@ -244,6 +248,7 @@ def test_a_repair_that_finds_no_room_leaves_nothing_behind() -> None:
     assert try_start(member)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("first_seed", sampled(range(0, 1500, 30), 50))
 def test_no_history_loses_data_to_a_repair(first_seed: int) -> None:
     """Histories with replaced tails, installed snapshots, bare votes and bare entries."""

@@ -69,6 +69,7 @@ def data_of(files: SimulatedFiles, *, is_aside: bool) -> Counter[tuple[str, byte
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("case", CASES, ids=str)
 def test_an_interruption_leaves_the_whole_store_or_a_marker(
     case: Case, monkeypatch: pytest.MonkeyPatch

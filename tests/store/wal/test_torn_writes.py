@@ -68,6 +68,7 @@ def test_a_long_write_that_loses_any_sectors_is_torn() -> None:
                 assert not is_rejected(offset, remains + bytes(3000)), (offset, cut)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("zeros", [b"", bytes(600)], ids=["at the file's end", "over zeros"])
 @pytest.mark.parametrize(
     "body", [V2_BODY, b"v" * 30, b"v" + bytes(40) + b"v"], ids=["v2", "text", "zeros"]

@@ -164,6 +164,7 @@ def test_a_flipped_byte_in_a_log_over_zeros_prevents_startup() -> None:
             recovered_state(files)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("mask", [0x03, 0xFF])
 def test_a_flipped_byte_prevents_startup(mask: int) -> None:
     """No snapshot covers this log. `test_repairs` flips single bits, which a header survives."""

@@ -78,6 +78,7 @@ def test_nesting_is_limited(opening: bytes) -> None:
     assert "10000 levels" in error_of(deepest + b"[]" + closing * count)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("depth", [1, 62, 63, 64, 499, 500, 501, 999, 1000, 1001, 2999, 3000])
 def test_every_level_of_a_deep_value_is_validated(depth: int) -> None:
     def text(inserted: bytes) -> bytes:
@@ -190,6 +191,7 @@ _VALUES = st.recursive(
 )
 
 
+@pytest.mark.slow
 @given(_VALUES, st.booleans(), st.sampled_from([None, 1]))
 def test_the_output_of_the_json_module_is_read_back(
     value: object, is_ascii: bool, indent: int | None

@@ -97,6 +97,7 @@ def test_a_call_is_retried_on_a_member_that_has_just_started() -> None:
         assert len(server.heads) == 2
 
 
+@pytest.mark.slow
 def test_a_server_that_closes_immediately_is_reported() -> None:
     """The command must not die of SIGPIPE, which a closed socket raises just like a pipe."""
     with socket.create_server(("127.0.0.1", 0)) as server:

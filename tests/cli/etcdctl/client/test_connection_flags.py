@@ -48,6 +48,7 @@ def test_a_dial_timeout_of_0_is_no_limit(program):
         assert put.end() == (0, "")
 
 
+@pytest.mark.slow
 def test_the_dial_timeout_ends_an_attempt_and_another_follows():
     with socket.create_server(("127.0.0.1", 0)) as silent, ExitStack() as stack:
         silent.settimeout(10)  # less than an attempt takes with --dial-timeout=0

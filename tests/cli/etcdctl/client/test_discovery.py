@@ -42,6 +42,7 @@ def etcdctl(names, line, **variables):
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("api", "line", "reason"),
     [
@@ -71,6 +72,7 @@ def test_a_short_domain_is_completed_from_the_search_list(api, line, member, tmp
     assert (result.returncode, result.stderr) == (0, "")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("api", "line"), [("3", "-d ex.test get k"), ("2", "-D ex.test --insecure-discovery ls")]
 )
@@ -84,6 +86,7 @@ def test_a_wildcard_in_a_search_domain_does_not_end_the_search(api, line, member
     assert (result.returncode, result.stderr) == (0, "")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "flags", ["-d orders", "-dorders --discovery-srv=ex.test", "-h db1", "-w orders", "-x"]
 )
@@ -96,6 +99,7 @@ def test_lock_rejects_the_flags_of_its_command(flags, names, member):
     assert "put -- before the command" in result.stderr
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("line", "output"),
     [

@@ -4,6 +4,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from etcdpy.cli.etcdctl.client.diagnostics import find_condition
 from tests.cli.etcdctl.cluster import LEAVES_SOCKETS
 from tests.cli.etcdctl.in_process import run
@@ -11,7 +13,7 @@ from tests.harness.deadlines import DEADLINE_S
 from tests.harness.ports import free_port
 from tests.harness.process import wait_until
 
-pytestmark = LEAVES_SOCKETS
+pytestmark = [pytest.mark.slow, LEAVES_SOCKETS]
 
 
 def test_the_condition_replaces_the_guess_that_it_is_not_etcd(tmp_path: Path) -> None:

@@ -56,6 +56,7 @@ def test_a_partial_command_line_is_completed(args: str, found: str, member: Memb
     assert (code, out.decode().split()) == (0, found.split())
 
 
+@pytest.mark.slow
 def test_the_bash_script_uses_the_candidates(member: Member, tmp_path: Path) -> None:
     program = tmp_path / "etcdctl"
     program.write_text(f'#!/bin/sh\nexec {sys.executable} -m etcdpy.cli.etcdctl "$@"\n')

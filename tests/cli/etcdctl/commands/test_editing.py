@@ -78,6 +78,7 @@ def test_incomplete_invalid_or_missing_files_are_rejected(ctl: Ctl) -> None:
     assert "no-file: no such file" in ctl("import", "no-file", code=1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("form", ["simple", "json", "backup"])
 def test_a_truncated_export_changes_nothing(ctl: Ctl, tmp_path: Path, form: str) -> None:
     for key in ("/t/1", "/t/2", "/t/3"):
@@ -125,6 +126,7 @@ def test_an_export_may_be_edited(ctl: Ctl) -> None:
     assert done == "1 added, 0 changed, 1 removed, 1 unchanged\n"
 
 
+@pytest.mark.slow
 def test_on_a_terminal_pruning_without_an_end_marker_is_confirmed(
     ctl: Ctl, member: Member, tmp_path: Path
 ) -> None:
@@ -137,6 +139,7 @@ def test_on_a_terminal_pruning_without_an_end_marker_is_confirmed(
         assert ctl("ls", "/o") == keys
 
 
+@pytest.mark.slow
 def test_a_large_import_is_split_into_transactions_that_the_server_accepts(ctl: Ctl) -> None:
     keys = {f"/m/{number}": "v" * 9000 for number in range(300)}
     text = json.dumps({"prefix": "/m/", "keys": keys}).encode()
@@ -211,6 +214,7 @@ def test_a_deletion_can_be_previewed_and_backed_up(ctl: Ctl, tmp_path: Path) -> 
     assert "invalid txn request" in ctl("txn", stdin=text, code=3)
 
 
+@pytest.mark.slow
 def test_a_large_deletion_needs_confirmation_only_on_a_terminal(ctl: Ctl, member: Member) -> None:
     keys = {f"/q/{number:03}": "" for number in range(101)}
     text = json.dumps({"keys": keys}).encode()
@@ -230,6 +234,7 @@ def test_a_large_deletion_needs_confirmation_only_on_a_terminal(ctl: Ctl, member
     assert ctl(*args) == "101\n"
 
 
+@pytest.mark.slow
 def test_a_key_that_exists_only_in_v2_gets_a_hint_on_a_terminal(ctl: Ctl, member: Member) -> None:
     with member.connect() as connection:
         connection.request("PUT", "/v2/keys/old", "value=1")
@@ -244,6 +249,7 @@ def test_a_key_that_exists_only_in_v2_gets_a_hint_on_a_terminal(ctl: Ctl, member
     assert run_on_terminal(["del", "/old"], variables) == (0, "1\n")
 
 
+@pytest.mark.slow
 def test_ls_hints_at_a_v2_directory(ctl: Ctl, member: Member) -> None:
     with member.connect() as connection:
         connection.request("PUT", "/v2/keys/legacy/a", "value=1")

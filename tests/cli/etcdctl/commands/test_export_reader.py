@@ -13,6 +13,7 @@ from etcdpy.cli.etcdctl.errors import CtlError
 from tests.cli.etcdctl.commands.sample_documents import DATA, KEYS, lines
 
 
+@pytest.mark.slow
 @given(st.dictionaries(KEYS, DATA, max_size=4), st.booleans())
 @example({b"k" * 5000: b"v", b"\xff": b"a\n b\n\nc\n", b": ": b"a\nb"}, False)
 def test_streaming_returns_the_same_pairs_as_the_full_parser(

@@ -9,6 +9,8 @@ from contextlib import closing
 from pathlib import Path
 from threading import Event
 
+import pytest
+
 from etcdpy.cli.etcdctl.commands.storage import data_dir
 from etcdpy.cli.etcdctl.commands.storage.frozen_files import FrozenFiles
 from etcdpy.store.directory.datadir import DataDir
@@ -18,6 +20,8 @@ from tests.harness import commands
 from tests.harness.cluster import request_json
 from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, Member, wait_until
+
+pytestmark = pytest.mark.slow
 
 CHURN = ("--snapshot-count=20", "--max-snapshots=2", "--max-wals=1")
 

@@ -11,6 +11,8 @@ from tests.harness import commands
 from tests.harness.originals import find_original
 from tests.harness.process import Kind, Member
 
+pytestmark = pytest.mark.slow
+
 ORIGINAL = find_original("etcdctl")
 PROGRAMS = [
     pytest.param([*commands.ETCDCTL], id="ours"),

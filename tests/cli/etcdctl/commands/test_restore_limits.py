@@ -49,6 +49,7 @@ def test_newer_keys_are_deleted_only_with_prune(ctl):
     assert "never deletes" in ctl("restore", "/app/", "--from=x", "--prune", code=128)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("words", "restored"),
     [

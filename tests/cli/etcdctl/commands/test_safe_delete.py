@@ -42,6 +42,7 @@ WRAPPERS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="sudo is recognized through /proc")
 @pytest.mark.parametrize(
     ("chain", "is_typed"),

@@ -54,6 +54,7 @@ def test_a_malformed_endpoint_cannot_tell_and_hides_no_outage(tmp_path):
         assert check(both)[0] == 3
 
 
+@pytest.mark.slow
 def test_a_login_that_keeps_stalling_is_shown_but_not_a_single_one(tmp_path, monkeypatch):
     (tmp_path / "password").write_text("secret")
     root = "--user=root:secret"
@@ -71,6 +72,7 @@ def test_a_login_that_keeps_stalling_is_shown_but_not_a_single_one(tmp_path, mon
             assert (code, "slow-disk.md" in out) == (expected, bool(expected)), out
 
 
+@pytest.mark.slow
 def test_the_check_waits_for_slow_members_but_a_frozen_one_is_down(tmp_path, monkeypatch):
     arguments = ClusterMember.arguments
     skipped = len(Kind.ETCDPY.command())
@@ -107,6 +109,7 @@ def test_recovery_is_advised_only_without_a_leader(has_leader):
         assert text.count("etcdpy recover") == (0 if has_leader else 2), text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("left_days", [25, 89])
 def test_a_ca_warns_until_the_member_has_a_certificate_of_the_next(tmp_path, left_days):
     prod = tmp_path / "prod"

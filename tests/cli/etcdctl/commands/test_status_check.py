@@ -65,6 +65,7 @@ def single(tmp_path):
         yield member
 
 
+@pytest.mark.slow
 def test_lost_voters_are_a_warning_and_then_critical(tmp_path):
     with HealingCluster(tmp_path, 3, size=3) as cluster:
         leader = cluster.start().leader()
@@ -90,6 +91,7 @@ def test_lost_voters_are_a_warning_and_then_critical(tmp_path):
         assert keys_of(third) == KEYS
 
 
+@pytest.mark.slow
 def test_an_upgrade_from_the_previous_release_is_never_critical(tmp_path):
     with Cluster(Kind.ETCDPY, tmp_path, 3) as cluster:
         members = cluster.members
@@ -105,6 +107,7 @@ def test_an_upgrade_from_the_previous_release_is_never_critical(tmp_path):
         expect(members, "OK", never="CRITICAL")
 
 
+@pytest.mark.slow
 def test_a_suspended_member_is_critical_until_it_is_replaced(tmp_path):
     with Cluster(Kind.ETCDPY, tmp_path, 3, links=True).start() as cluster:
         member = cluster.followers()[0]
@@ -130,6 +133,7 @@ def test_a_wrong_command_line_cannot_tell(single, flag):
     assert etcdctl([single], "cluster", "status", "--accept=disk")[0] == 128
 
 
+@pytest.mark.slow
 def test_a_quota_warns_before_its_alarm(single):
     single.options += ("--quota-keys=10",)
     single.start()
@@ -161,6 +165,7 @@ def test_two_clusters_with_equal_ids_are_told_apart(tmp_path):
         expect([one, other], "CRITICAL", *texts, never="OK")
 
 
+@pytest.mark.slow
 def test_another_cluster_at_an_address_in_join_is_critical(tmp_path):
     with HealingCluster(tmp_path, 3, size=3) as cluster:
         for member in cluster.members:
@@ -187,6 +192,7 @@ def test_another_cluster_at_an_address_in_join_is_critical(tmp_path):
         assert keys_of(second) == KEYS
 
 
+@pytest.mark.slow
 def test_different_flags_and_a_wrong_clock_are_named(tmp_path):
     with Cluster(Kind.ETCDPY, tmp_path, 3, clocks=True).start() as cluster:
         leader = cluster.leader()
@@ -248,6 +254,7 @@ def test_v2_authentication_alone_is_no_problem_and_only_root_learns_that(single)
     expect([single], "OK", flags=root)
 
 
+@pytest.mark.slow
 def test_a_backup_that_one_member_or_all_cannot_use(tmp_path):
     share = tmp_path / "share"
     own_disk = tmp_path / "own"
@@ -278,6 +285,7 @@ def test_a_backup_that_one_member_or_all_cannot_use(tmp_path):
         expect([follower], "OK")
 
 
+@pytest.mark.slow
 def test_a_certificate_warns_near_its_end(single, tmp_path):
     folder = tmp_path / "prod"
 

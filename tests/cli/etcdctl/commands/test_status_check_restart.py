@@ -16,6 +16,8 @@ from tests.harness.deadlines import DEADLINE_S
 from tests.harness.ports import free_port
 from tests.harness.process import Kind, Member, wait_until
 
+pytestmark = pytest.mark.slow
+
 
 class WrappedMember(Member):
     wrapper = ()

@@ -97,6 +97,7 @@ def test_no_login_is_tried_while_v2_has_no_keys(member: Member, logins) -> None:
     assert logins == []
 
 
+@pytest.mark.slow
 def test_a_serializable_read_gets_the_hint_without_a_quorum(tmp_path: Path) -> None:
     with Cluster(Kind.ETCDPY, tmp_path, 2) as cluster:
         survivor, other = cluster.start().members

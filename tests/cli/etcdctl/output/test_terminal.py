@@ -42,6 +42,7 @@ def terminal_output(ctl: Etcdctl, *args: str) -> str:
     return b"".join(parts).decode()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "command",
     [

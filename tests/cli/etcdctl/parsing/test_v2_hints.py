@@ -89,6 +89,7 @@ def v3_state(ctl: Etcdctl) -> dict[str, tuple[str, bool]]:
     return {kv["key"]: (kv["value"], "lease" in kv) for kv in kvs}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("typed", WRITES)
 def test_the_suggested_command_leaves_the_same_keys(ctl: Etcdctl, typed: str) -> None:
     fill(ctl)

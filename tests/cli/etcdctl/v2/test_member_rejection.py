@@ -1,9 +1,13 @@
 """A membership change that was never proposed has a known result."""
 
+import pytest
+
 from tests.cli.etcdctl.v2.our_etcdctl import OurCtl
 from tests.harness.cluster import Cluster
 from tests.harness.ports import free_port
 from tests.harness.process import Kind
+
+pytestmark = pytest.mark.slow
 
 
 def test_the_strict_check_is_named_as_the_cause(tmp_path):

@@ -2,6 +2,8 @@
 
 from pathlib import Path
 
+import pytest
+
 from tests.cli.etcdctl.backups import save
 from tests.cli.etcdctl.cluster import LEAVES_SOCKETS, Etcdctl
 from tests.cli.etcdctl.v2.our_etcdctl import OurCtl
@@ -9,7 +11,7 @@ from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, Member, wait_until
 from tests.server.backup.shipping.helpers import QUICK
 
-pytestmark = LEAVES_SOCKETS
+pytestmark = [pytest.mark.slow, LEAVES_SOCKETS]
 
 
 def test_that_version_is_restored_or_the_command_fails(tmp_path: Path) -> None:

@@ -76,6 +76,7 @@ def test_the_systems_cas_are_still_trusted(secure, files, tmp_path):
     assert run(["set", "/public/a", "1"], environment, b"", "/", main)[0] == 0
 
 
+@pytest.mark.slow
 def test_a_root_certificate_sets_the_password_from_stdin(files, tmp_path):
     pair = files.authority.issue("root", "root")
     flags = (*files.flags(), *FAST_HASHES)
@@ -104,6 +105,7 @@ def test_v2s_own_user_is_never_replaced(plain, flag):
     assert v2(f"{flag} set /a 1", ENDPOINTS=plain.client_url, USER="root:pw")[0] == 4
 
 
+@pytest.mark.slow
 def test_plain_http_still_works_but_gets_no_password_that_is_meant_for_tls(plain, files):
     login = {"ENDPOINTS": f"127.0.0.1:{plain.client_port}", "USER": "root:pw"}
     for ca in (files.authority.path, files.authority.path.with_name("missing")):

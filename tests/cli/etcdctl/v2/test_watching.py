@@ -10,6 +10,8 @@ from tests.harness.cluster import Cluster
 from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind
 
+pytestmark = pytest.mark.slow
+
 pytest_plugins = ("tests.harness.plugin",)
 
 PRINT_ACTION = ("--", "printenv", "ETCD_WATCH_ACTION")

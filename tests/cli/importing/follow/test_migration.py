@@ -36,6 +36,8 @@ from tests.harness.ports import free_port
 from tests.harness.process import Kind, Member, wait_until
 from tests.harness.secure import Files, SecureMember
 
+pytestmark = pytest.mark.slow
+
 soak = pytest.mark.soak
 every_source = pytest.mark.parametrize("source_kind", [ETCD_3_5, ETCD_3_4, ETCDPY], indirect=True)
 one_source = pytest.mark.parametrize("source_kind", [ETCD_3_5], indirect=True)

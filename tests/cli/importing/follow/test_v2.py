@@ -160,6 +160,7 @@ def test_a_source_without_the_v2_api_is_imported(
     assert "1 key at revision 2" in output
 
 
+@pytest.mark.slow
 def test_the_hidden_paths_of_well_known_programs_are_copied(source: Member, target: Member) -> None:
     source.request("POST", "/v2/keys/_locks/job", {"value": "holder", "ttl": "9000"})
     source.request("POST", "/v2/keys/vault/core/_lock", {"value": "active"})
@@ -173,6 +174,7 @@ def test_the_hidden_paths_of_well_known_programs_are_copied(source: Member, targ
     assert 'Hidden v2 paths copied: "/_coreos.com", "/_etcd", "/_locks", "/vault/core' in summary
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("obstacle", ["permission", "binary value"])
 def test_a_well_known_path_that_cannot_be_read_is_left_out_only_on_request(
     source: Member, target: Member, obstacle: str
@@ -201,6 +203,7 @@ def test_a_well_known_path_that_cannot_be_read_is_left_out_only_on_request(
     assert target.request("GET", "/v2/keys/_locks").status == 404
 
 
+@pytest.mark.slow
 def test_hidden_keys_stop_the_import_until_they_are_named(source: Member, target: Member) -> None:
     for path in ("app/_state", "_emptied/a", "_part/named", "_part/other", "_etcd/_config"):
         source.request("PUT", f"/v2/keys/{path}", {"value": "1"})
@@ -220,6 +223,7 @@ def test_hidden_keys_stop_the_import_until_they_are_named(source: Member, target
         assert v2_listing(target, path) == v2_listing(source, path)
 
 
+@pytest.mark.slow
 def test_hidden_keys_that_are_gone_do_not_stop_the_import(source: Member, target: Member) -> None:
     for path in ("app/_state", "app/a_b", "_dir/_a/b"):
         source.request("PUT", f"/v2/keys/{path}", {"value": "1"})
@@ -231,6 +235,7 @@ def test_hidden_keys_that_are_gone_do_not_stop_the_import(source: Member, target
     assert v2_listing(target.start()) == v2_listing(source)
 
 
+@pytest.mark.slow
 def test_a_hidden_key_older_than_the_history_is_left_out_only_on_request(
     source: Member, target: Member
 ) -> None:
@@ -246,6 +251,7 @@ def test_a_hidden_key_older_than_the_history_is_left_out_only_on_request(
     assert v2_listing(target.start()) == v2_listing(source)
 
 
+@pytest.mark.slow
 def test_a_hidden_key_that_is_written_while_following_ends_the_import(
     source: Member, target: Member
 ) -> None:
@@ -256,6 +262,7 @@ def test_a_hidden_key_that_is_written_while_following_ends_the_import(
         assert '"/app/_state"' in running.wait_exit(1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("path", "body"),
     [("users/app", {"user": "app", "password": "secret"}), ("roles/app", {"role": "app"})],

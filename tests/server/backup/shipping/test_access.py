@@ -22,6 +22,7 @@ def _repoint(link: Path, target: Path) -> None:
     new.replace(link)
 
 
+@pytest.mark.slow
 def test_a_follower_reports_a_missing_mount_and_ships_once_it_is_mounted(
     tmp_path: Path, backup: Backup
 ) -> None:

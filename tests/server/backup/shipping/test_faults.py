@@ -21,6 +21,7 @@ pytest_plugins = ("tests.harness.plugin",)
 MANY_SNAPSHOTS = ("--snapshot-count=20", "--snapshot-catchup-entries=1")
 
 
+@pytest.mark.slow
 def test_an_outage_is_reported_once_and_leaves_no_gap(
     launch_etcdpy: Launcher, backup: Backup
 ) -> None:
@@ -101,6 +102,7 @@ def test_losing_backup_objects_triggers_a_new_checkpoint(
     assert backup.restored() == served(member)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_repairable", [True, False])
 def test_a_damaged_version_file_is_repaired_or_not_uploaded(
     launch_etcdpy: Launcher, backup: Backup, is_repairable: bool
@@ -236,6 +238,7 @@ def test_a_hung_checkpoint_releases_its_files_and_does_not_delay_the_log(
     assert backup.restored() == expected
 
 
+@pytest.mark.slow
 def test_old_objects_expire_and_the_rest_stays_restorable(
     launch_etcdpy: Launcher, backup: Backup
 ) -> None:

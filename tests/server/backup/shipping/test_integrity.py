@@ -38,6 +38,7 @@ def keep_only_the_newest_checkpoint(backup: Backup) -> None:
         (backup.path / info.name).unlink()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "kinds", [["flipped"], pytest.param(["truncated", "removed"], marks=pytest.mark.soak)]
 )
@@ -66,6 +67,7 @@ def test_damage_to_any_needed_object_is_counted_and_healed(
             assert backup.restored() == served(member), (folder, kind)
 
 
+@pytest.mark.slow
 def test_a_wiped_target_is_healed_without_waiting_for_an_inspection(
     launch_etcdpy: Launcher, backup: Backup
 ) -> None:
@@ -81,6 +83,7 @@ def test_a_wiped_target_is_healed_without_waiting_for_an_inspection(
     assert backup.restored() == served(member)
 
 
+@pytest.mark.slow
 def test_retention_verifies_the_checkpoint_that_it_keeps(
     launch_etcdpy: Launcher, backup: Backup
 ) -> None:
@@ -101,6 +104,7 @@ def test_retention_verifies_the_checkpoint_that_it_keeps(
     assert older[0] in backup.catalog().checkpoints
 
 
+@pytest.mark.slow
 def test_a_member_without_the_key_uploads_only_with_the_flag(
     launch_etcdpy: Launcher, backup: Backup, tmp_path: Path
 ) -> None:
@@ -162,6 +166,7 @@ def test_a_restore_to_a_time_ignores_a_wrong_clock(error_s: int, tmp_path: Path)
         assert restored_index(source, RestoreGoal(Point(Axis.TIME, source.time_ms(index)))) == index
 
 
+@pytest.mark.slow
 def test_a_cluster_prunes_its_ancestor_but_not_another_cluster(
     launch_etcdpy: Launcher, backup: Backup, tmp_path: Path
 ) -> None:
@@ -186,6 +191,7 @@ def test_a_cluster_prunes_its_ancestor_but_not_another_cluster(
     assert names <= backup.names()
 
 
+@pytest.mark.slow
 def test_an_unencrypted_backup_of_an_earlier_release_is_continued(
     launch_etcdpy: Launcher, backup: Backup
 ) -> None:

@@ -16,6 +16,7 @@ from tests.server.backup.shipping.helpers import Backup, metric, put, served, st
 pytest_plugins = ("tests.harness.plugin",)
 
 
+@pytest.mark.slow
 def test_a_new_cluster_is_restorable_from_its_first_write_through_restarts(
     launch_etcdpy: Launcher, backup: Backup
 ) -> None:

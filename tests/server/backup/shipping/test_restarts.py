@@ -1,7 +1,11 @@
 """A restart keeps the entries that a snapshot covers but the backup lacks."""
 
+import pytest
+
 from tests.harness.process import Launcher
 from tests.server.backup.shipping.helpers import Backup, metric, put, served, start, wait_shipped
+
+pytestmark = pytest.mark.slow
 
 pytest_plugins = ("tests.harness.plugin",)
 

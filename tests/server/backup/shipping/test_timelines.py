@@ -20,6 +20,8 @@ from tests.server.backup.shipping.helpers import (
     wait_shipped,
 )
 
+pytestmark = pytest.mark.slow
+
 pytest_plugins = ("tests.harness.plugin",)
 
 QUICK_ELECTIONS = ("--heartbeat-interval=20", "--election-timeout=300")

@@ -5,6 +5,8 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
 
+import pytest
+
 from etcdpy.http.grpc.client import Client, Stream
 from etcdpy.pb import rpc_pb2
 from tests.conformance.v3.player import start
@@ -12,6 +14,8 @@ from tests.harness.cluster import Cluster
 from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind
 from tests.harness.proxy import GrpcProxy
+
+pytestmark = pytest.mark.slow
 
 WRITES_COUNT = 60
 

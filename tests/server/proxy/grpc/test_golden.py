@@ -12,6 +12,8 @@ from tests.conformance.v3.scenario_groups import SETTINGS, USUAL, Setting, diffe
 from tests.harness.process import Kind, Member
 from tests.harness.proxy import GrpcProxy
 
+pytestmark = pytest.mark.slow
+
 #: The scenarios in which the proxy responds differently, and why.
 DIFFERENT = {
     "default_request_size": "the proxy has a bound of its own for what it sends, as etcd's",

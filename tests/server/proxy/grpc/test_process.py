@@ -15,7 +15,7 @@ from tests.harness.ports import free_port
 from tests.harness.process import Kind, Member, tied_to_parent, wait_until
 from tests.harness.proxy import GrpcProxy
 
-pytestmark = pytest.mark.needs("etcdctl")
+pytestmark = [pytest.mark.slow, pytest.mark.needs("etcdctl")]
 
 
 @pytest.fixture(scope="module", params=list(Kind))

@@ -17,6 +17,8 @@ from etcdpy.server.proxy.grpc.kv import FIRST_WINDOW, kv_methods
 from tests.harness.deadlines import scaled
 from tests.harness.process import Kind, Member
 
+pytestmark = pytest.mark.slow
+
 MIB = 1024 * 1024
 RANGE = "/etcdserverpb.KV/Range"
 

@@ -17,6 +17,8 @@ from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, Member, wait_until
 from tests.harness.proxy import GrpcProxy
 
+pytestmark = pytest.mark.slow
+
 REQUESTS = {"Lock/Lock": lock_pb2.LockRequest, "Election/Campaign": election_pb2.CampaignRequest}
 
 

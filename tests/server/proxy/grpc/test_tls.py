@@ -3,6 +3,8 @@
 from contextlib import suppress
 from pathlib import Path
 
+import pytest
+
 from tests.cli.etcdctl.cluster import LEAVES_SOCKETS, Etcdctl
 from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, run_to_end, wait_until
@@ -10,7 +12,7 @@ from tests.harness.proxy import GrpcProxy
 from tests.harness.secure import UNANSWERED, Files, SecureMember
 from tests.harness.secure_grpc_proxy import SecureProxy
 
-pytestmark = LEAVES_SOCKETS
+pytestmark = [pytest.mark.slow, LEAVES_SOCKETS]
 
 
 def test_certificates_are_presented_and_required(tmp_path: Path) -> None:

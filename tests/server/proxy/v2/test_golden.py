@@ -11,6 +11,8 @@ from tests.conformance.replay import Player
 from tests.http.server import ServerThread
 from tests.server.proxy.v2.serving import ProxyThread, url_of
 
+pytestmark = pytest.mark.slow
+
 SCENARIOS = transcript.load()
 
 

@@ -17,6 +17,8 @@ from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, Limits, Member, wait_until
 from tests.harness.proxy import Proxy
 
+pytestmark = pytest.mark.slow
+
 COUNT = 1_000
 KEY = "/v2/keys/watched"
 

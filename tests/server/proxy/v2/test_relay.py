@@ -78,6 +78,7 @@ def test_response_headers_are_sorted_and_hop_by_hop_ones_dropped() -> None:
     )
 
 
+@pytest.mark.slow
 def test_requests_share_a_connection_and_are_answered_in_order() -> None:
     with ServerThread() as server, ProxyThread([url_of(server.port)]) as proxy:
         for _ in range(3):

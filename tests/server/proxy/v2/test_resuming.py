@@ -57,6 +57,7 @@ def test_a_stream_from_a_past_index_gets_every_visible_event(is_shared):
             assert body == b"".join(events)
 
 
+@pytest.mark.slow
 @BOTH_KINDS
 def test_a_stream_whose_client_pauses_has_no_gap_and_does_not_fall_silent(is_shared):
     with ExitStack() as stack:

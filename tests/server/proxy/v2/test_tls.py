@@ -14,6 +14,8 @@ from tests.harness.process import Kind, wait_until
 from tests.harness.secure import UNANSWERED, Files, SecureMember
 from tests.harness.secure_v2_proxy import SecureProxy
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize("kind", [Kind.ETCDPY, pytest.param(Kind.ETCD, marks=pytest.mark.live)])
 @pytest.mark.parametrize("is_coalescing", [False, True])

@@ -210,6 +210,7 @@ def test_a_v3_deletion_gives_only_the_keys_that_its_range_has_removed(tmp_path):
         assert found.marks == {b"a/4": first + 3}
 
 
+@pytest.mark.slow
 def test_a_v2_version_is_found_across_checkpoints_and_gaps(tmp_path):
     cluster = backups.Source(tmp_path)
     segments = []

@@ -22,6 +22,7 @@ from tests.server.restore.continuous.backups import (
 )
 
 
+@pytest.mark.slow
 def test_a_dry_run_predicts_the_restore_and_creates_nothing(tmp_path: Path) -> None:
     usual_source(tmp_path / "backup")
     (tmp_path / "tmp").mkdir()
@@ -38,6 +39,7 @@ def test_a_dry_run_predicts_the_restore_and_creates_nothing(tmp_path: Path) -> N
         assert line in done.splitlines()
 
 
+@pytest.mark.slow
 def test_a_dry_run_logs_only_warnings(tmp_path: Path) -> None:
     usual_source(tmp_path / "backup")
     variables = {"ETCD_DATA_DIR": "new", "ETCD_MISSPELT": "1"}

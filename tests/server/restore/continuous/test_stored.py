@@ -29,6 +29,7 @@ def test_the_current_format_has_an_archive() -> None:
     assert f"backup{VERSION}-format{LATEST}.tar.xz" in [path.name for path in ARCHIVES]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("archive", ARCHIVES, ids=lambda path: path.name)
 def test_a_stored_backup_is_restored_whole(archive: Path, tmp_path: Path) -> None:
     with tarfile.open(archive) as opened:

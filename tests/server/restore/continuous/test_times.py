@@ -209,6 +209,7 @@ def changes_of(text: str, random: Random) -> Iterator[str]:
                 yield text[: match.start()] + other + text[match.end() :]
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("in_berlin")
 @pytest.mark.parametrize("seed", range(3))
 def test_changing_any_digit_or_word_changes_the_time_or_is_rejected(seed: int) -> None:

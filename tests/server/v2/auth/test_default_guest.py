@@ -100,6 +100,7 @@ def test_the_upgrade_keeps_an_edited_guest(member):
     assert EMPTYING not in member.log_text()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_edited", [False, True])
 @pytest.mark.parametrize("way", ["restore", pytest.param("import", marks=pytest.mark.live)])
 def test_a_restore_or_an_import_empties_only_a_default_guest(member, tmp_path, way, is_edited):

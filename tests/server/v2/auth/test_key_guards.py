@@ -104,6 +104,7 @@ def wait_until_idle(member):
     wait_until(lambda: not member.server.connection_count, DEADLINE_S, "no connection is left")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("login", ["checked", "cached"])
 @pytest.mark.parametrize(("method", "target", "form", "permitted"), REQUESTS)
 def test_a_request_needs_its_own_permission(member, *, method, target, form, permitted, login):

@@ -138,6 +138,7 @@ async def interleave(path, seed):
     assert all(call.status is not None for call in calls), f"seed {seed}: a call hangs"
 
 
+@pytest.mark.slow
 @each_service
 @pytest.mark.parametrize("count", [30, pytest.param(1500, marks=pytest.mark.soak)])
 def test_no_clean_up_deletes_the_key_of_a_holder(path, count, monkeypatch):

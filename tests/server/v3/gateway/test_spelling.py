@@ -97,6 +97,7 @@ def state_of(member):
     return leases["header"]["revision"], leases.get("leases")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("path", "body", "remedy"), MISTAKES)
 def test_a_mistake_names_the_right_spelling_and_changes_nothing(member, path, body, remedy):
     before = state_of(member)

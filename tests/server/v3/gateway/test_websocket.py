@@ -16,7 +16,7 @@ from tests.harness.deadlines import scaled
 from tests.harness.metrics import metrics
 from tests.harness.process import Kind, Member
 
-pytestmark = pytest.mark.interpreted
+pytestmark = [pytest.mark.slow, pytest.mark.interpreted]
 
 DEADLINE_S = scaled(120)
 MIB = 1024 * 1024

@@ -9,6 +9,8 @@ from tests.harness.forged_log import forge_log_value
 from tests.harness.process import ROOT, Kind
 from tests.harness.releases import PREVIOUS, unpack_release
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize("case", ["peer without the token", "previous peer", "previous leader"])
 def test_a_leader_with_a_token_finds_the_peer_that_differs(tmp_path, case):

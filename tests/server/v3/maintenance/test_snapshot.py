@@ -49,6 +49,7 @@ def disturbed_call(
     return caller.messages(stream), is_running
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("disturb", [receive, forget])
 @pytest.mark.parametrize("method", ["Snapshot", "Hash", "HashKV"])
 def test_a_maintenance_call_reports_the_state_at_its_start(

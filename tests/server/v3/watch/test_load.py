@@ -144,6 +144,7 @@ def test_a_burst_that_never_ends_delays_no_watch_for_long() -> None:
     assert (1, [2]) in stream.receive_revisions()
 
 
+@pytest.mark.slow
 @pytest.mark.interpreted
 @pytest.mark.parametrize("seed", range(12))
 def test_a_slow_client_misses_nothing_whatever_is_kept_or_dropped(
@@ -177,6 +178,7 @@ def test_a_slow_client_misses_nothing_whatever_is_kept_or_dropped(
     assert backend.kv_machine.metrics.blocked_count == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("streams", "each", "is_lost"), [(1, 4_000, False), (1, 4_000, True), (1_500, 1, True)]
 )

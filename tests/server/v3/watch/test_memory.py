@@ -290,6 +290,7 @@ def check_accounts(memory: WatchMemory, streams: list[blocked.BlockedWatches]) -
     assert memory.sending.size_bytes == sum(one.size_bytes for one in sending)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("stream_bytes", [400 * KB, 20 * KB])
 def test_slow_clients_miss_nothing_and_all_memory_is_counted_and_returned(
     stream_bytes: int, monkeypatch: pytest.MonkeyPatch
