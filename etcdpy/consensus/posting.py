@@ -29,8 +29,8 @@ from etcdpy.consensus.messages import (
 )
 from etcdpy.consensus.state import State
 
-# A leader sets `is_rejected` as the promise that it passes no confined proposal on. A follower
-# rejects a leader that does not (`cluster.peers.validation`).
+# A leader sets `is_rejected` as the promise that it passes no confined proposal on. It is
+# sent only for a neighbour with release 2.1, which rejects a leader without it.
 _PROMISES_CONFINEMENT: Final = True
 
 # ---- replication

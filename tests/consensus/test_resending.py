@@ -184,7 +184,7 @@ def test_each_forward_has_its_own_mark(clients):
 
 
 def test_every_message_of_a_leader_has_the_promise(clients):
-    """A follower closes the stream of a leader that does not promise confinement."""
+    """It is sent for a neighbour with release 2.1, which closes the stream otherwise."""
     cluster = start(clients)
     leader = cluster[1]
     sent = leader.propose(b"1a") + leader.tick()

@@ -13,8 +13,8 @@ from tests.harness.process import ROOT
 RELEASES = ROOT / "build" / "releases"
 
 #: The previous release, with which mixed clusters and rollbacks are tested.
-PREVIOUS = "1416e5b8"
-PREVIOUS_VERSION = "2.0.0"
+PREVIOUS = "91865fc5"
+PREVIOUS_VERSION = "2.1.0"
 PREVIOUS_LEVEL = 9
 
 # Tests run the earlier ones for the data that they write.

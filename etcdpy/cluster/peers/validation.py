@@ -28,7 +28,6 @@ INDEX_AHEAD_MAX = 2**48
 _BY_LEADERS = frozenset(
     {MessageKind.APPEND, MessageKind.HEARTBEAT, MessageKind.SNAPSHOT, MessageKind.TIMEOUT_NOW}
 )
-_WITH_PROMISE = frozenset({MessageKind.APPEND, MessageKind.HEARTBEAT})
 _BY_UNKNOWN_PEERS = _BY_LEADERS | {MessageKind.PRE_VOTE, MessageKind.VOTE}
 
 #: Validators by entry kind. Each raises ValueError or PeerError for data that cannot be applied.
@@ -48,8 +47,6 @@ class MessageValidator:
                 self._check_unknown_peer(message, status)
             if message.kind is PROPOSE:
                 self._check_entries(message.entries)
-            elif message.kind in _WITH_PROMISE:
-                _check_promise(message)
             elif message.kind is SNAPSHOT and message.term < status.term:
                 # Reject the snapshot now, because Raft would drop it only after the whole transfer.
                 problem = (
@@ -81,18 +78,6 @@ class MessageValidator:
             raise PeerError(f"commit {message.commit} is past the log's end {status.last_index}")
         if kind is MessageKind.APPEND:
             self._check_entries(message.entries)
-
-
-def _check_promise(message: Message) -> None:
-    """Raise PeerError if a leader may pass on a confined proposal (`consensus.resending`).
-
-    Its handshake does not show that. In a probe, `is_rejected` has another meaning.
-    """
-    if not message.is_rejected and not message.is_probe:
-        raise PeerError(
-            f"leader {message.sender:x} runs a release before 0.9.0, which could apply a write"
-            " twice: upgrade or stop that member"
-        )
 
 
 def _check_position(message: Message, status: RaftStatus) -> None:

@@ -10,7 +10,6 @@ from etcdpy.cluster.peers.protocol import Cause, PeerConnectionError
 from etcdpy.cluster.peers.stream import OutgoingStream
 from etcdpy.cluster.peers.validation import INDEX_AHEAD_MAX, TERM_AHEAD_MAX, MessageValidator
 from etcdpy.consensus.messages import (
-    FIRST_PROBE_NUMBER,
     ConfState,
     Entry,
     EntryKind,
@@ -119,15 +118,9 @@ def test_a_proposal_that_cannot_be_applied_is_rejected(entries: tuple[Entry, ...
 
 
 @pytest.mark.parametrize("kind", [MessageKind.APPEND, MessageKind.HEARTBEAT])
-def test_a_leader_that_promises_no_confinement_is_rejected(kind: MessageKind) -> None:
-    for is_unknown in (False, True):
-        problem = rejection(message(kind, is_rejected=False), is_unknown=is_unknown)
-        assert problem.endswith("upgrade or stop that member")
-
-
-def test_a_leadership_probe_needs_no_promise() -> None:
-    probe = message(MessageKind.HEARTBEAT, is_rejected=False, context=FIRST_PROBE_NUMBER)
-    assert rejection(probe, is_unknown=False) == ""
+def test_a_leader_needs_no_promise_of_confinement(kind: MessageKind) -> None:
+    """The next release stops sending it."""
+    assert rejection(message(kind, is_rejected=False), is_unknown=False) == ""
 
 
 def test_entries_from_a_guest_peer_are_validated() -> None:

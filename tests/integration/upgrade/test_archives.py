@@ -24,6 +24,7 @@ ARCHIVES = [
     *((f"format9-d16f3078-{name}", size) for name, size in SIZES.items()),
     *((f"format9-45c6bd6e-{name}", size) for name, size in SIZES.items()),
     *((f"format9-1416e5b8-{name}", size) for name, size in SIZES.items()),
+    *((f"format9-91865fc5-{name}", size) for name, size in SIZES.items()),
     ("format3-one", 1),
     pytest.param("format3-three", 3, marks=pytest.mark.soak),
 ]
