@@ -1,10 +1,9 @@
 """Decides whether authentication makes the peer port require proofs (`cluster.peers.proofs`)."""
 
 from etcdpy.base.go.urls import TLS_SCHEMES
-from etcdpy.mvcc.auth.users import ROOT
 from etcdpy.mvcc.machine import KVStateMachine
 from etcdpy.server.access.policy import OPEN, OUTSIDE_APIS, V2_ROOT, V3_ROOT, Policy
-from etcdpy.server.access.v2 import rules
+from etcdpy.server.access.root.accounts import find_v2_hash, find_v3_hash
 from etcdpy.server.bootstrap.bootstrap import InitialState
 from etcdpy.server.settings.config import Config
 from etcdpy.tree.stored_membership import find_store_id
@@ -46,15 +45,7 @@ class PeerGuard:
         rule = OUTSIDE_APIS[self._policy.mode()]
         hashes = []
         if rule is not V2_ROOT:
-            hashes.append(self._find_v3_hash())
+            hashes.append(find_v3_hash(self._kv_machine.store.users))
         if rule is not V3_ROOT:
-            hashes.append(self._find_v2_hash())
+            hashes.append(find_v2_hash(self._policy.v2_store))
         return [hashed for hashed in hashes if hashed]
-
-    def _find_v3_hash(self) -> str:
-        root = self._kv_machine.store.users.by_name.get(ROOT)
-        return "" if root is None else root.hashed.decode(errors="replace")
-
-    def _find_v2_hash(self) -> str:
-        root = self._policy.v2_store.peek_user(rules.ROOT)
-        return "" if root is None else root.password

@@ -22,7 +22,7 @@ BOTH = {"v2", "v3"}
 AFTER_FIRST_HALF = """
 from etcdpy.base.error_texts import RAFT_INTERNAL
 from etcdpy.base.errors import EtcdError
-from etcdpy.server.member.one_root import OneRoot
+from etcdpy.server.access.root.one_root import OneRoot
 
 def disturbed(set_password, done=[]):
     async def set_and_disturb(self, hashed, request):

@@ -24,7 +24,7 @@ BETWEEN_HALVES = """
 import os
 from etcdpy.base.error_texts import RAFT_INTERNAL
 from etcdpy.base.errors import EtcdError
-from etcdpy.server.member.password_file import PasswordFile
+from etcdpy.server.access.root.password_file import PasswordFile
 
 async def disturbed(self, expected, copy=PasswordFile._copy_to_v3):
     PasswordFile._copy_to_v3 = copy
@@ -81,7 +81,9 @@ def expect(member, password, text):
 @pytest.fixture
 def member(tmp_path):
     with PreludeMember(Kind.ETCDPY, tmp_path, *FAST_HASHES) as member:
-        member.prelude = "import etcdpy.server.member.password_file as file; file.INTERVAL_S = 0.1"
+        member.prelude = (
+            "import etcdpy.server.access.root.password_file as file; file.INTERVAL_S = 0.1"
+        )
         write(member, "first")
         yield member
 

@@ -24,9 +24,9 @@ READY = "ready to serve client requests"
 #: The member begins once the anonymous requests wait, and is killed after so many proposals.
 KILL_AFTER = """
 import asyncio, itertools, os, signal
-from etcdpy.server.member.root_password import RootPassword
+from etcdpy.server.access.root.enabling import AuthEnabler
 
-async def protect(self, protect=RootPassword.protect):
+async def protect(self, protect=AuthEnabler.protect):
     while not os.path.exists({sent!r}):
         await asyncio.sleep(0.01)
     await protect(self)
@@ -39,9 +39,9 @@ def counted(propose, numbers=itertools.count(1)):
             os.kill(os.getpid(), signal.SIGKILL)
     return propose_and_die
 
-RootPassword.protect = protect
-RootPassword._propose_v3 = counted(RootPassword._propose_v3)
-RootPassword._propose_v2 = counted(RootPassword._propose_v2)
+AuthEnabler.protect = protect
+AuthEnabler._propose_v3 = counted(AuthEnabler._propose_v3)
+AuthEnabler._propose_v2 = counted(AuthEnabler._propose_v2)
 """
 
 # etcdctl leaves its connection for the end of the process to close.

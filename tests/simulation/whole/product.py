@@ -103,18 +103,18 @@ def pace_root_password(before_start, before_proposal) -> None:
     The first is told whether the member is the leader.
     """
     from etcdpy.consensus.messages import Role
-    from etcdpy.server.member.root_password import RootPassword
+    from etcdpy.server.access.root.enabling import AuthEnabler
 
     def pace(name: str, wait) -> None:
-        method = getattr(RootPassword, name)
+        method = getattr(AuthEnabler, name)
 
         async def paced(self, *arguments):
             await wait(self)
             await method(self, *arguments)
 
-        setattr(RootPassword, name, paced)
+        setattr(AuthEnabler, name, paced)
 
-    pace("protect", lambda self: before_start(self._v3.raft.role is Role.LEADER))
+    pace("protect", lambda self: before_start(self._accounts.v3_log.raft.role is Role.LEADER))
     pace("_propose_v3", lambda _: before_proposal())
     pace("_propose_v2", lambda _: before_proposal())
 

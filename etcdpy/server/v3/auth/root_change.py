@@ -1,6 +1,6 @@
 """A v3 call that changes root's password while both APIs have one root.
 
-`server/member/one_root.py` explains the order of the two halves.
+`server.access.root` explains the order of the two halves.
 """
 
 from etcdpy.base.go.grpc_codes import Code
@@ -10,14 +10,14 @@ from etcdpy.http.grpc.methods import RpcError
 from etcdpy.mvcc.auth.requests import UserRequest
 from etcdpy.mvcc.command import USERS, Command
 from etcdpy.mvcc.results import Result
-from etcdpy.server.v3.backend import V2Root
+from etcdpy.server.access.root.one_root import OneRoot
 from etcdpy.server.v3.context import Proposal, ServiceContext
 from etcdpy.server.v3.errors import fail_call
 from etcdpy.server.v3.waiters import wait_for_read_index
 
 
 def change_in_both_apis(
-    context: ServiceContext, call: Call, request: UserRequest, one_root: V2Root
+    context: ServiceContext, call: Call, request: UserRequest, one_root: OneRoot
 ) -> None:
     """Give root the hash in `request`, first in v2 and then in v3, and respond."""
     # The call holds the task, because the event loop keeps only a weak reference.
@@ -25,7 +25,7 @@ def change_in_both_apis(
 
 
 async def _change(
-    context: ServiceContext, call: Call, request: UserRequest, one_root: V2Root
+    context: ServiceContext, call: Call, request: UserRequest, one_root: OneRoot
 ) -> None:
     try:
         # v3 authorizes a command when it is applied, which would be too late for v2's half.
@@ -44,7 +44,7 @@ class _SecondHalf(Proposal):
 
     __slots__ = ("_one_root",)
 
-    def __init__(self, context: ServiceContext, call: Call, one_root: V2Root) -> None:
+    def __init__(self, context: ServiceContext, call: Call, one_root: OneRoot) -> None:
         super().__init__(context, call)
         self._one_root = one_root
 

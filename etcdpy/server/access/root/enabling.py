@@ -6,32 +6,26 @@ conditional:
 
 - v3's commands are anonymous, so the state machine rejects them once authentication is enabled.
 - v2's commands compare the file that was read while authentication was disabled.
-
-v3 comes first, because from then on only its root can change v2's users through any member.
 """
 
-import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Iterable
-from typing import Any, Final
+from typing import Final
 
 from etcdpy.base.condition import Condition, Reason, State
 from etcdpy.base.error_texts import COMPARE_FAILED, KEY_EXISTS
 from etcdpy.base.errors import EtcdError
 from etcdpy.base.go.gotext import go_value
 from etcdpy.base.logs import NOTICE
-from etcdpy.base.loops import running_loop, sleep
+from etcdpy.base.loops import sleep
 from etcdpy.base.manual import MANUAL
-from etcdpy.mvcc import command as v3_command
 from etcdpy.mvcc.auth.requests import Action, UserRequest
 from etcdpy.mvcc.auth.users import ROOT
 from etcdpy.pb.errors import NO_ROOT_ROLE, NO_ROOT_USER, USER_EXISTS, USER_NOT_FOUND, V3Error
+from etcdpy.server.access.root.accounts import V2_ROOT_PATH, RootAccounts
+from etcdpy.server.access.root.password_file import PasswordFile
 from etcdpy.server.access.v2 import documents, rules
 from etcdpy.server.access.v2.store import ENABLED_KEY, GUEST_KEY
-from etcdpy.server.member.one_root import V2_ROOT_PATH, OneRoot
-from etcdpy.server.member.password_file import PasswordFile
-from etcdpy.server.v2.member_backend import V2Backend
-from etcdpy.server.v3.member_backend import V3Backend
 from etcdpy.tree.command import Command, CommandKind
 
 log = logging.getLogger("etcdpy.auth")
@@ -45,31 +39,26 @@ _V2_CONFLICTS: Final = (KEY_EXISTS, COMPARE_FAILED)
 _V3_CONFLICTS: Final = (USER_EXISTS, USER_NOT_FOUND, NO_ROOT_USER, NO_ROOT_ROLE)
 
 
-class RootPassword:
+class AuthEnabler:
     """Protects both APIs of one member's cluster."""
 
-    def __init__(
-        self, file: PasswordFile, v2: V2Backend, v3: V3Backend, condition: Condition
-    ) -> None:
+    def __init__(self, file: PasswordFile, accounts: RootAccounts, condition: Condition) -> None:
         self._file = file
-        self._v2 = v2
-        self._v3 = v3
+        self._accounts = accounts
+        self._access = accounts.access
+        self._v2_log = accounts.v2_log
         self._condition = condition
         self._hashed = ""
 
     async def protect(self) -> None:
-        """Return once both APIs have authentication, and one root.
+        """Return once both APIs have authentication.
 
         The member must have applied a proposal of its own, so that its state is recent.
         """
         await self._file.reread()  # it may have been corrected while the member waited to join
         await self._repeat("v3", self._has_v3_auth, self._protect_v3, self._list_v3_users)
-        store = self._v2.access.v2.store
+        store = self._access.v2.store
         await self._repeat("v2", store.peek_enabled, self._protect_v2, store.peek_user_names)
-        await self._file.apply()
-        one_root = OneRoot(self._v2, self._v3)
-        self._v2.auth_changes.one_root = one_root
-        self._v3.one_root = one_root
 
     async def _repeat(
         self,
@@ -100,14 +89,14 @@ class RootPassword:
         self._condition.report("start", reason)  # the member clears this part when it serves
 
     def _has_v3_auth(self) -> bool:
-        return self._v3.kv_machine.store.users.is_enabled
+        return self._access.v3.users.is_enabled
 
     def _list_v3_users(self) -> Iterable[bytes]:
-        return self._v3.kv_machine.store.users.by_name
+        return self._access.v3.users.by_name
 
     async def _protect_v3(self) -> None:
         hashed = (await self._hash()).encode()
-        root = self._v3.kv_machine.store.users.by_name.get(ROOT)
+        root = self._access.v3.users.by_name.get(ROOT)
         if root is not None and root.has_no_password:  # such a user cannot be given one
             await self._propose_v3(UserRequest(Action.DELETE_USER, ROOT))
             root = None
@@ -117,13 +106,11 @@ class RootPassword:
         await self._propose_v3(UserRequest(Action.ENABLE))
 
     async def _propose_v3(self, request: UserRequest) -> None:
-        applied: asyncio.Future[Any] = running_loop().create_future()
-        self._v3.propose(v3_command.Command(v3_command.USERS, request), applied)
-        await applied
+        await self._accounts.propose_v3(request, user=b"")
 
     async def _protect_v2(self) -> None:
         user = rules.User(rules.ROOT, await self._hash(), (rules.ROOT,))
-        if self._v2.access.v2.store.peek_enabled():
+        if self._access.v2.store.peek_enabled():
             return
         # Nothing is awaited between that check and these reads.
         steps = [
@@ -135,17 +122,17 @@ class RootPassword:
             await self._propose_v2(step)
         # Another member may have read root before that, and its command may still be on its way.
         # A new index makes it fail, so that it replaces no password that clients already use.
-        if (root := self._v2.tree.find_node(V2_ROOT_PATH)) is not None:
+        if (root := self._v2_log.tree.find_node(V2_ROOT_PATH)) is not None:
             await self._propose_v2(self._replace(V2_ROOT_PATH, root.value))
 
     async def _propose_v2(self, command: Command) -> None:
         """Propose one step. The crash test and the simulator patch this to interrupt each step."""
-        await self._v2.propose(command)
+        await self._v2_log.propose(command)
 
     def _replace(self, path: bytes, value: bytes) -> Command:
         """Return a command that writes a file only if it is still as it is now."""
-        now_ns = self._v2.now_ns()
-        file = self._v2.tree.find_node(path)
+        now_ns = self._v2_log.now_ns()
+        file = self._v2_log.tree.find_node(path)
         if file is None:
             return Command(CommandKind.CREATE, now_ns, path, value)
         kind = CommandKind.COMPARE_AND_SWAP

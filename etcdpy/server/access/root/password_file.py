@@ -11,29 +11,22 @@ has had the new password before. Any other difference changes nothing, and is a 
 `ETCD_ROOT_PASSWORD` counts as a file that changes only between two starts.
 """
 
-import asyncio
 import logging
 from collections.abc import Iterator
 from contextlib import suppress
-from typing import Any, Final
+from typing import Final
 
 from etcdpy.base.errors import EtcdError
 from etcdpy.base.logs import NOTICE
-from etcdpy.base.loops import running_loop, sleep
+from etcdpy.base.loops import sleep
 from etcdpy.base.manual import MANUAL
 from etcdpy.base.problems import Name, Problem
 from etcdpy.cluster.peers.proofs import public_part
-from etcdpy.mvcc import command as v3_command
-from etcdpy.mvcc.auth.requests import Action, UserRequest
-from etcdpy.mvcc.auth.users import ROOT
-from etcdpy.server.access.v2 import documents
+from etcdpy.server.access.root.accounts import RootAccounts
+from etcdpy.server.access.root.history import PasswordHistory
+from etcdpy.server.credentials.passwords import Passwords
 from etcdpy.server.credentials.secret_files import reread_root_password
-from etcdpy.server.member.one_root import V2_ROOT_PATH
-from etcdpy.server.member.password_history import PasswordHistory
 from etcdpy.server.settings.config import Config
-from etcdpy.server.v2.member_backend import V2Backend
-from etcdpy.server.v3.member_backend import V3Backend
-from etcdpy.tree.command import Command, CommandKind
 
 log = logging.getLogger("etcdpy.auth")
 
@@ -51,13 +44,19 @@ class PasswordFile:
     """One member's password file. `password` is the last usable content that it has had."""
 
     def __init__(
-        self, config: Config, password: str, store_id: bytes, v2: V2Backend, v3: V3Backend
+        self,
+        config: Config,
+        password: str,
+        store_id: bytes,
+        accounts: RootAccounts,
+        passwords: Passwords,
     ) -> None:
         self.password = password
         self._config = config
         self._store = public_part(store_id).hex()
-        self._v2 = v2
-        self._v3 = v3
+        self._accounts = accounts
+        self._v2_log = accounts.v2_log
+        self._passwords = passwords
         self._matches: dict[str, bool] = {}  # by hash, because bcrypt is slow
         self._is_edited = False  # as of the last comparison
 
@@ -70,7 +69,7 @@ class PasswordFile:
 
     async def hash(self) -> str:
         """Return a new hash of the password. Raises: EtcdError."""
-        hashed = await self._v3.secrets.passwords.hash(self.password)
+        hashed = await self._passwords.hash(self.password)
         self._matches[hashed] = True
         return hashed
 
@@ -87,7 +86,7 @@ class PasswordFile:
             except EtcdError:
                 await sleep(RETRY_INTERVAL_S)
         # Of several members that start with different files, the last one sees any race.
-        hashes = {"v2": self._find_v2_hash(), "v3": self._find_v3_hash()}
+        hashes = {"v2": self._accounts.v2_hash, "v3": self._accounts.v3_hash}
         if apis := [api for api, hashed in hashes.items() if not await self._check(hashed)]:
             log.warning(
                 "--root-password-file does not hold the password of root in the %s API: the"
@@ -107,7 +106,7 @@ class PasswordFile:
 
     def find_problems(self) -> Iterator[Problem]:
         """Yield a problem unless the file is known to hold root's password."""
-        if all(self._matches.get(hashed) for hashed in self._list_hashes()):
+        if all(self._matches.get(hashed) for hashed in self._accounts.list_hashes()):
             return
         source = f"{self._config.root_password_source} of {self._config.name}"
         if self._is_edited:
@@ -121,17 +120,17 @@ class PasswordFile:
     async def _compare(self) -> None:
         """Check the file against root's hashes, and record the result. Raises: EtcdError."""
         self._is_edited = await self._check_edit()
-        hashes = self._list_hashes()
-        history = PasswordHistory(self._v2.tree)
+        hashes = self._accounts.list_hashes()
+        history = PasswordHistory(self._v2_log.tree)
         store = "" if await self._list_different(hashes) else self._store
-        update = history.find_update(hashes, store, self._v2.now_ns())
+        update = history.find_update(hashes, store, self._v2_log.now_ns())
         if update is not None:
-            await self._v2.propose(update)
+            await self._v2_log.propose(update)
 
     async def _check_edit(self) -> bool:
         """Return whether the file is newer than root's password, as that is now."""
-        hashes = self._list_hashes()
-        history = PasswordHistory(self._v2.tree)
+        hashes = self._accounts.list_hashes()
+        history = PasswordHistory(self._v2_log.tree)
         different = await self._list_different(hashes)
         if not different or not all(history.has_matched(self._store, old) for old in different):
             return False
@@ -142,23 +141,17 @@ class PasswordFile:
 
     async def _apply_edit(self) -> None:
         """Change v2 and then v3, or complete a change that was cut short. Raises: EtcdError."""
-        if not await self._list_different(self._list_hashes()):
+        if not await self._list_different(self._accounts.list_hashes()):
             return
-        await self._v2.linearized()
-        root = self._v2.tree.find_node(V2_ROOT_PATH)
+        await self._v2_log.linearized()
+        root = self._accounts.find_v2_root()
         if root is None:  # authentication has just been disabled
             return
-        user = documents.read_user(root.value)
-        index = root.modified_index
-        v3_hash = self._find_v3_hash()
+        v3_hash = self._accounts.v3_hash
         if not await self._check_edit():
             return
-        if not await self._check(user.password):
-            # The comparison of the index decides between all concurrent changes.
-            value = documents.render_user(user._replace(password=await self.hash()))
-            kind = CommandKind.COMPARE_AND_SWAP
-            now_ns = self._v2.now_ns()
-            await self._v2.propose(Command(kind, now_ns, V2_ROOT_PATH, value, prev_index=index))
+        if not await self._check(root.user.password):
+            await self._accounts.set_v2_hash(await self.hash(), root)
         if v3_hash:  # otherwise v3's root logs in only with a certificate
             await self._copy_to_v3(v3_hash)
         source = self._config.root_password_source
@@ -169,13 +162,9 @@ class PasswordFile:
 
         v3 has no conditional change, so ours may replace a newer one. The next round undoes that.
         """
-        while (hashed := self._find_v2_hash()) and expected == self._find_v3_hash() != hashed:
-            request = UserRequest(Action.SET_PASSWORD, ROOT, secret=hashed.encode())
-            command = v3_command.Command(v3_command.USERS, request)
-            command.user = ROOT
-            applied: asyncio.Future[Any] = running_loop().create_future()
-            self._v3.propose(command, applied)
-            await applied
+        accounts = self._accounts
+        while (hashed := accounts.v2_hash) and expected == accounts.v3_hash != hashed:
+            await accounts.set_v3_hash(hashed)
             expected = hashed
 
     async def _list_different(self, hashes: set[str]) -> list[str]:
@@ -183,18 +172,5 @@ class PasswordFile:
 
     async def _check(self, hashed: str) -> bool:
         if hashed not in self._matches:
-            passwords = self._v3.secrets.passwords
-            self._matches[hashed] = await passwords.check(hashed, self.password.encode())
+            self._matches[hashed] = await self._passwords.check(hashed, self.password.encode())
         return self._matches[hashed]
-
-    def _list_hashes(self) -> set[str]:
-        """Return root's hashes. An API has none if its root is missing, or has no password."""
-        return {self._find_v2_hash(), self._find_v3_hash()} - {""}
-
-    def _find_v2_hash(self) -> str:
-        root = self._v2.tree.find_node(V2_ROOT_PATH)
-        return "" if root is None else documents.read_user(root.value).password
-
-    def _find_v3_hash(self) -> str:
-        root = self._v3.kv_machine.store.users.by_name.get(ROOT)
-        return "" if root is None else root.hashed.decode(errors="replace")

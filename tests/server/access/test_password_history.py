@@ -3,7 +3,7 @@
 import pytest
 
 from etcdpy.base.errors import EtcdError
-from etcdpy.server.member.password_history import HASHES_MAX, STORES_MAX, PasswordHistory
+from etcdpy.server.access.root.history import HASHES_MAX, STORES_MAX, PasswordHistory
 from etcdpy.tree.tree import Tree, apply
 
 
