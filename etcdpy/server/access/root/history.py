@@ -1,7 +1,7 @@
 """The replicated record from which a member tells an edited password file from a stale one.
 
 It is an ordinary file beside v2's users, so snapshots and backups include it, and a member of any
-release stores it. The rule that reads it is in `password_file`.
+release stores it. The rule that reads it is in `verdict`.
 """
 
 import json

@@ -1,13 +1,6 @@
 """Compares `--root-password-file` with root's password, and applies an edit of it at the start.
 
-Each change of the password has a new salt. So if root still has a hash that this member's file has
-matched, and the file no longer does, it is the file that has changed. That is an edit, unless root
-has had the new password before. Any other difference changes nothing, and is a problem:
-
-- Root has another hash. The password was changed later, perhaps by another member's edit.
-- The store is new, restored or just upgraded, so its file may be the older of the two.
-- The file holds a former password, as after the rollback of a deployment.
-
+`verdict` says what counts as an edit. Any other difference changes nothing, and is a problem.
 `ETCD_ROOT_PASSWORD` counts as a file that changes only between two starts.
 """
 
@@ -24,6 +17,7 @@ from etcdpy.base.problems import Name, Problem
 from etcdpy.cluster.peers.proofs import public_part
 from etcdpy.server.access.root.accounts import RootAccounts
 from etcdpy.server.access.root.history import PasswordHistory
+from etcdpy.server.access.root.verdict import Verdict, judge_file
 from etcdpy.server.credentials.passwords import Passwords
 from etcdpy.server.credentials.secret_files import reread_root_password
 from etcdpy.server.settings.config import Config
@@ -58,7 +52,7 @@ class PasswordFile:
         self._v2_log = accounts.v2_log
         self._passwords = passwords
         self._matches: dict[str, bool] = {}  # by hash, because bcrypt is slow
-        self._is_edited = False  # as of the last comparison
+        self._verdict = Verdict.CURRENT  # as of the last comparison
 
     async def reread(self) -> None:
         """Update `password`."""
@@ -109,7 +103,7 @@ class PasswordFile:
         if all(self._matches.get(hashed) for hashed in self._accounts.list_hashes()):
             return
         source = f"{self._config.root_password_source} of {self._config.name}"
-        if self._is_edited:
+        if self._verdict is Verdict.EDITED:
             cause = f"{source} has been edited, but root still has the old password"
             remedy = "restart the member to change the password, or undo the edit"
         else:
@@ -119,7 +113,7 @@ class PasswordFile:
 
     async def _compare(self) -> None:
         """Check the file against root's hashes, and record the result. Raises: EtcdError."""
-        self._is_edited = await self._check_edit()
+        self._verdict = await self._judge()
         hashes = self._accounts.list_hashes()
         history = PasswordHistory(self._v2_log.tree)
         store = "" if await self._list_different(hashes) else self._store
@@ -127,17 +121,18 @@ class PasswordFile:
         if update is not None:
             await self._v2_log.propose(update)
 
-    async def _check_edit(self) -> bool:
-        """Return whether the file is newer than root's password, as that is now."""
-        hashes = self._accounts.list_hashes()
+    async def _judge(self) -> Verdict:
+        """Compare the file with root's password, as that is now."""
+        current = self._accounts.list_hashes()
         history = PasswordHistory(self._v2_log.tree)
-        different = await self._list_different(hashes)
-        if not different or not all(history.has_matched(self._store, old) for old in different):
-            return False
-        for former in history.list_former(hashes):
-            if await self._check(former):
-                return False
-        return True
+        matching = current.difference(await self._list_different(current))
+        # bcrypt is slow, and the former hashes matter only for what looks like an edit.
+        if judge_file(current, matching, history, self._store) is Verdict.EDITED:
+            for former in history.list_former(current):
+                if await self._check(former):
+                    matching.add(former)
+                    break
+        return judge_file(current, matching, history, self._store)
 
     async def _apply_edit(self) -> None:
         """Change v2 and then v3, or complete a change that was cut short. Raises: EtcdError."""
@@ -148,7 +143,7 @@ class PasswordFile:
         if root is None:  # authentication has just been disabled
             return
         v3_hash = self._accounts.v3_hash
-        if not await self._check_edit():
+        if await self._judge() is not Verdict.EDITED:
             return
         if not await self._check(root.user.password):
             await self._accounts.set_v2_hash(await self.hash(), root)
