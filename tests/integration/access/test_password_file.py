@@ -126,6 +126,9 @@ def test_a_former_password_does_not_return_even_if_no_file_has_held_it(member):
         restart(member, former)
         check_only("third", member)
         expect(member, "third", DIFFERS)
+    expect(member, "third", "one that root has never had")
+    restart(member, "fourth")
+    expect(member, "fourth", "OK")
 
 
 @pytest.mark.parametrize("statement", ["os._exit(1)", "raise EtcdError(RAFT_INTERNAL, b'timeout')"])
@@ -143,6 +146,15 @@ def test_an_edit_that_is_cut_short_is_completed(member, statement):
 def test_an_edit_reaches_an_api_whose_sibling_had_no_authentication(member):
     succeed(member.start(), "--user=root:first", "auth", "disable")
     restart(member, "second")
+    check_only("second", member)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("api", "flag"), [("2", "--username"), ("3", "--user")])
+def test_a_stale_file_does_not_reach_an_api_that_had_no_authentication(member, api, flag):
+    change(member.start(), "first", "second")
+    succeed(member, f"{flag}=root:second", "auth", "disable", api=api)
+    restart(member, "first")
     check_only("second", member)
 
 

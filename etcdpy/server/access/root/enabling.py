@@ -22,7 +22,9 @@ from etcdpy.base.manual import MANUAL
 from etcdpy.mvcc.auth.requests import Action, UserRequest
 from etcdpy.mvcc.auth.users import ROOT
 from etcdpy.pb.errors import NO_ROOT_ROLE, NO_ROOT_USER, USER_EXISTS, USER_NOT_FOUND, V3Error
+from etcdpy.server.access.policy import OUTSIDE_APIS, V2_ROOT, V3_ROOT
 from etcdpy.server.access.root.accounts import V2_ROOT_PATH, RootAccounts
+from etcdpy.server.access.root.history import PasswordHistory
 from etcdpy.server.access.root.password_file import PasswordFile
 from etcdpy.server.access.v2 import documents, rules
 from etcdpy.server.access.v2.store import ENABLED_KEY, GUEST_KEY
@@ -95,7 +97,7 @@ class AuthEnabler:
         return self._access.v3.users.by_name
 
     async def _protect_v3(self) -> None:
-        hashed = (await self._hash()).encode()
+        hashed = (await self._choose_hash()).encode()
         root = self._access.v3.users.by_name.get(ROOT)
         if root is not None and root.has_no_password:  # such a user cannot be given one
             await self._propose_v3(UserRequest(Action.DELETE_USER, ROOT))
@@ -109,7 +111,7 @@ class AuthEnabler:
         await self._accounts.propose_v3(request, user=b"")
 
     async def _protect_v2(self) -> None:
-        user = rules.User(rules.ROOT, await self._hash(), (rules.ROOT,))
+        user = rules.User(rules.ROOT, await self._choose_hash(), (rules.ROOT,))
         if self._access.v2.store.peek_enabled():
             return
         # Nothing is awaited between that check and these reads.
@@ -138,10 +140,26 @@ class AuthEnabler:
         kind = CommandKind.COMPARE_AND_SWAP
         return Command(kind, now_ns, path, value, prev_index=file.modified_index)
 
-    async def _hash(self) -> str:
+    async def _choose_hash(self) -> str:
+        """Return root's hash for an API that has no authentication. Raises: EtcdError."""
+        if hashed := self._find_protected_hash():
+            return hashed
         if not self._hashed:
             self._hashed = await self._file.hash()
         return self._hashed
+
+    def _find_protected_hash(self) -> str:
+        """Return the hash of the other API, if that has authentication and both have had one root.
+
+        The file may be stale then. If it has been edited, `PasswordFile.apply` changes both APIs.
+        Without any authentication only the file counts, because any client could have set a hash.
+        """
+        if PasswordHistory(self._v2_log.tree).is_empty:
+            return ""
+        rule = OUTSIDE_APIS[self._access.policy.mode()]
+        if rule is V2_ROOT:
+            return self._accounts.v2_hash
+        return self._accounts.v3_hash if rule is V3_ROOT else ""
 
 
 def _report_users(api: str, names: set[bytes]) -> None:

@@ -28,6 +28,11 @@ class PasswordHistory:
         # By hash, oldest first: the stores whose password file has matched it.
         self._stores: dict[str, list[str]] = {} if file is None else json.loads(file.value)
 
+    @property
+    def is_empty(self) -> bool:
+        """Whether no member with a password file has served this cluster yet."""
+        return not self._stores
+
     def has_matched(self, store: str, hashed: str) -> bool:
         """Return whether a store's password file has matched a hash that root still has."""
         return store in self._stores.get(hashed, ())

@@ -106,6 +106,12 @@ class PasswordFile:
         if self._verdict is Verdict.EDITED:
             cause = f"{source} has been edited, but root still has the old password"
             remedy = "restart the member to change the password, or undo the edit"
+        elif self._verdict is Verdict.REVERTED:
+            cause = f"{source} does not hold the password of root, but a former one"
+            remedy = (
+                "put the current password there, or restart the member with one that root has never"
+                " had"
+            )
         else:
             cause = f"{source} does not hold the password of root"
             remedy = "put the current password there, or set that one: 'etcdctl user passwd root'"
