@@ -353,7 +353,7 @@ def test_every_replaced_root_password_is_kept(folder):
     first = (folder / "root-password").read_text()
     for password in ("second\n", "third\n"):
         (folder / "root-password").write_text(password)
-        assert "does not change it in a cluster" in init(folder)
+        assert "gets the new one when a member restarts" in init(folder)
     kept = [path.read_text() for path in sorted((folder / ".previous").iterdir())]
     assert kept == [first, "second\n"]
     assert (folder / ".previous").stat().st_mode % 512 == 0o700
