@@ -12,16 +12,24 @@ import sys
 #: Python or a library reads the variables with these names as it starts.
 _READ_EARLY = ("PYTHON", "SSL_", "LD_", "LC_", "LANG", "TZ")
 _FORWARDED = (_signal.SIGINT, _signal.SIGTERM, _signal.SIGHUP)
+#: The ID of a process, in whose mount, network and PID namespaces the command runs. It needs root.
+ENTER = "ETCDPY_TEST_ENTER"
+#: The path of a script that starts the command, and runs in place of the module.
+SCRIPT = "ETCDPY_TEST_SCRIPT"
 
 
 def address_of(module: str, pid: int) -> str:
     return f"\0etcdpy-tests/{module}/{pid}"
 
 
+def find_early_variables() -> list[tuple[str, str]]:
+    """Return the variables that a command must share with its template."""
+    return sorted(one for one in os.environ.items() if one[0].startswith(_READ_EARLY))
+
+
 def find_context() -> list[object]:
     """Return what a fork inherits from the template, and must therefore be equal."""
-    variables = sorted(one for one in os.environ.items() if one[0].startswith(_READ_EARLY))
-    return [variables, os.getuid(), os.readlink("/proc/self/ns/mnt"), sys.executable]
+    return [find_early_variables(), os.getuid(), os.readlink("/proc/self/ns/mnt"), sys.executable]
 
 
 def _connect(module: str) -> _socket.socket | None:
@@ -61,6 +69,14 @@ def _run_forked(module: str, arguments: list[str]) -> None:
     os._exit(code)
 
 
+def _run_directly(module: str, arguments: list[str]) -> None:
+    program = [os.environ[SCRIPT]] if SCRIPT in os.environ else ["-m", module]
+    command = [sys.executable, *program, *arguments]
+    if ENTER in os.environ:
+        command = ["nsenter", f"-t{os.environ[ENTER]}", "-m", "-n", "-p", "-w", *command]
+    os.execvp(command[0], command)
+
+
 if __name__ == "__main__":
     try:
         for _number in range(3):
@@ -69,4 +85,4 @@ if __name__ == "__main__":
         pass
     else:
         _run_forked(sys.argv[1], sys.argv[2:])
-    os.execv(sys.executable, [sys.executable, "-m", *sys.argv[1:]])
+    _run_directly(sys.argv[1], sys.argv[2:])

@@ -16,14 +16,19 @@ from importlib import import_module
 from select import select
 
 from tests.harness.child import tie
-from tests.harness.command_launcher import find_context
+from tests.harness.command_launcher import ENTER, SCRIPT, find_context
 
 REQUEST_BYTES_MAX = 1 << 18
 #: Imported late, like the commands, since it loads a part of them.
 _PATIENCE = "tests.harness.patient_etcdctl"
 PRELOADED = {
     "etcdpy.cli.etcdctl": ("etcdpy.cli.etcdctl.etcdctl", "etcdpy.cli.etcdctl.v2.etcdctl"),
-    "etcdpy": ("etcdpy.cli.main", "etcdpy.cli.restore.log_command"),
+    "etcdpy": (
+        "etcdpy.cli.main",
+        "etcdpy.cli.restore.log_command",
+        "etcdpy.cli.init.install",
+        "etcdpy.cli.init.restart",
+    ),
 }
 
 
@@ -49,6 +54,12 @@ def _reap(*_: object) -> None:
             pass
 
 
+def _enter_namespaces(pid: str) -> None:
+    for name in ("net", "pid", "mnt"):  # the last one may have another /proc
+        with open(f"/proc/{pid}/ns/{name}", "rb") as namespace:
+            os.setns(namespace)
+
+
 def supervise(channel: socket.socket) -> None:
     """Return only in the command's process, which has what it would inherit from the launcher."""
     request, streams, _, _ = socket.recv_fds(channel, REQUEST_BYTES_MAX, 3)
@@ -57,6 +68,8 @@ def supervise(channel: socket.socket) -> None:
         channel.send(b"0")
         os._exit(0)
     supervisor = os.getpid()
+    if ENTER in variables:
+        _enter_namespaces(variables[ENTER])
     if pid := os.fork():
         for stream in streams:
             os.close(stream)
@@ -68,7 +81,7 @@ def supervise(channel: socket.socket) -> None:
             channel.send(b"%d" % pid)
             channel.send(b"%d" % os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]))
         os._exit(0)
-    tie(supervisor)
+    tie(os.getppid() and supervisor)  # a parent in another PID namespace has the ID 0
     channel.close()
     for number, stream in enumerate(streams):
         os.dup2(stream, number)
@@ -95,4 +108,7 @@ def main() -> None:
     signal.signal(signal.SIGINT, signal.default_int_handler)
     supervise(serve(module, socket.socket(fileno=int(descriptor))))
     with import_module(_PATIENCE).long_defaults():
-        runpy.run_module(module, run_name="__main__", alter_sys=True)
+        if SCRIPT in os.environ:
+            runpy.run_path(os.environ[SCRIPT], run_name="__main__")
+        else:
+            runpy.run_module(module, run_name="__main__", alter_sys=True)

@@ -3,13 +3,15 @@
 import os
 import re
 import subprocess
-import sys
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 
 import etcdpy
 from tests.cli.init.commands import files_in
+from tests.harness.command_launcher import ENTER, find_early_variables
+from tests.harness.commands import ETCDPY
 
 SOURCES = Path(etcdpy.__file__).parents[1]
 MOUNTS = """
@@ -45,18 +47,32 @@ class Machine:
     def enter(self):
         return ["unshare", "--mount", "sh", "-ec", MOUNTS, self.root]
 
+    @contextmanager
+    def holding_namespaces(self):
+        """Yield the ID of a process that is in the machine."""
+        command = [*self.enter(), "sh", "-c", "echo; exec cat"]
+        with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as holder:
+            assert holder.stdout.readline()
+            yield holder.pid
+
     def run(self, *words):
-        environment = {
-            "PATH": f"{self.root}:/usr/bin:/bin",
-            "PYTHONPATH": str(SOURCES),
-            "HOME": "home",
-        }
-        command = [*self.enter(), *words]
-        done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
+        return self._run([*self.enter(), *words], {"PYTHONPATH": str(SOURCES)})
+
+    def run_forked(self, *words, **variables):
+        """Run `etcdpy` from its template, which saves a second of imports."""
+        with self.holding_namespaces() as pid:
+            variables |= {**dict(find_early_variables()), ENTER: str(pid)}
+            return self._run([*ETCDPY, *words], variables, umask=0o077)
+
+    def _run(self, command, variables, **options):
+        environment = {"PATH": f"{self.root}:/usr/bin:/bin", "HOME": "home", **variables}
+        done = subprocess.run(
+            command, env=environment, capture_output=True, text=True, check=False, **options
+        )
         return done.returncode, done.stdout + done.stderr
 
     def install(self, *words, code=0, command="install"):
-        result = self.run(sys.executable, "-m", "etcdpy", command, *words)
+        result = self.run_forked(command, *map(str, words))
         assert result[0] == code, result
         return result[1]
 

@@ -5,7 +5,7 @@ import shutil
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
+from contextlib import ExitStack, nullcontext
 from pathlib import Path
 
 import pytest
@@ -14,6 +14,7 @@ from etcdpy.cli.init import variables
 from etcdpy.cli.init.permission import LEASE_ID
 from tests.cli.init.commands import init
 from tests.cli.init.machine import MOUNTS, SOURCES, Machine, append, skip_without_mounts
+from tests.harness.command_launcher import SCRIPT
 from tests.harness.deadlines import LONG_DEADLINE_S
 from tests.harness.process import tied_to_parent, wait_until
 from tests.harness.releases import PREVIOUS, unpack_release
@@ -39,12 +40,18 @@ sys.exit(main())
 """
 
 
+def last_line(result, code):
+    assert result[0] == code, result
+    return result[1].strip().rpartition("\n")[2]
+
+
 class Host(Machine):
     """A machine that keeps its mounts and runs its member, in the network of `neighbour`."""
 
     def __init__(self, root, stack, neighbour):
         super().__init__(root)
         self.name = root.name
+        self.sources = {}  # by build
         self.add_build("etcdpy", SOURCES)
         network = ["nsenter", f"-t{neighbour.pid}", "-n"] if neighbour else ["unshare", "--net"]
         command = [*network, "unshare", "--pid", "--kill-child", "--mount", "sh", "-ec", MOUNTS]
@@ -58,22 +65,28 @@ class Host(Machine):
     def enter(self):
         return ["nsenter", f"-t{self.pid}", "-m", "-n", "-p", "-w"]
 
+    def holding_namespaces(self):
+        return nullcontext(self.pid)
+
     def add_build(self, name, sources):
+        self.sources[name] = sources
         program = self.root / "opt" / name / "bin/etcdpy"
         program.parent.mkdir(parents=True, exist_ok=True)
         program.write_text(_PROGRAM.format(python=sys.executable, sources=str(sources)))
         program.chmod(0o755)
 
     def shell(self, script, code=0):
-        result = self.run("sh", "-ec", script)
-        assert result[0] == code, result
-        return result[1].strip().rpartition("\n")[2]
+        return last_line(self.run("sh", "-ec", script), code)
 
     def converge(self, flags="", build="etcdpy", code=0):
         """Copy the folder, and return the command's last line."""
         shutil.copytree(f"prod/{self.name}", f"copies/{self.name}", dirs_exist_ok=True)
-        command = f"/opt/{build}/bin/etcdpy install copies/{self.name} --restart {flags}"
-        return self.shell("WAIT_S=0 " * code + command, code)
+        program = f"/opt/{build}/bin/etcdpy"
+        words = f"install copies/{self.name} --restart {flags}"
+        if self.sources[build] != SOURCES:
+            return self.shell(f"{'WAIT_S=0 ' * code}{program} {words}", code)
+        variables = {SCRIPT: program} | ({"WAIT_S": "0"} if code else {})
+        return last_line(self.run_forked(*words.split(), **variables), code)
 
     def refuses(self, flags="", build="etcdpy"):
         before = self.files, self.starts, self.shell("realpath /opt/etcdpy")
