@@ -66,12 +66,33 @@ def release(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> str:
 
 def test_a_changed_result_fails_although_its_test_was_deleted(release, capsys):
     Path("etcdpy/removed.py").write_text("raise ImportError\n")
-    assert main(["--against", release, "--allowed=allowed"]) == 1
+    assert main(["--against", release, "--allowed=allowed", "--all"]) == 1
     assert capsys.readouterr().out.splitlines()[1:] == [
         f"failed: {VALUE_TEST}[a.B c]: assert 2 == 1",
         f"The tests of {release}: 1 passed, 2 failed, 0 skipped. Problems: 1",
     ]
     assert list(Path("build").iterdir()) == []
+
+
+def test_only_edited_and_deleted_tests_run_by_default(release, tmp_path, capsys):
+    module = Path("tests/client/test_edits.py")
+    module.write_text(f"{PUBLIC}def test_kept(): pass\ndef test_edited(): assert 1\n")
+    table = Path("tests/client/test_table.py")
+    table.write_text(f"{PUBLIC}CASES = [1, 2]\ndef test_cases(): assert CASES\n")
+    Path("tests/client/test_deleted.py").write_text(f"{PUBLIC}def test_deleted(): pass\n")
+    Path("tests/client/test_removed.py").unlink()
+    git(tmp_path, "add", "tests")
+    options = ["--against", commit(tmp_path), "--allowed=allowed", "--list"]
+    marked = "@pytest.mark.slow\ndef test_kept(): pass\n"
+    module.write_text(f"{PUBLIC}{marked}def test_edited(): pass\ndef test_new(): pass\n")
+    table.write_text(table.read_text().replace("[1, 2]", "[1]"))
+    Path("tests/client/test_deleted.py").unlink()
+    assert main(options) == 0
+    assert capsys.readouterr().out.split() == [
+        "tests/client/test_deleted.py::test_deleted",
+        "tests/client/test_edits.py::test_edited",
+        "tests/client/test_table.py::test_cases",
+    ]
 
 
 def test_a_commit_is_tested_without_the_changes_in_the_working_tree(release):

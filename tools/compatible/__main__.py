@@ -9,8 +9,10 @@ import tempfile
 from pathlib import Path
 
 from tests.harness.releases import PREVIOUS
+from tools.compatible.edits import is_edited
 from tools.compatible.project import PLUGIN, environment_of, replace_packages, unpack
 from tools.compatible.results import Results, find_problems, read_allowed, read_results
+from tools.compatible.selection import RECORDINGS_SUFFIX
 
 ALLOWED = Path(__file__).with_name("allowed_failures.txt")
 _PYTEST = (sys.executable, "-m", "pytest", "-q", "-p", PLUGIN)
@@ -28,6 +30,7 @@ def make_parser() -> argparse.ArgumentParser:
     add("--candidate", help="the commit under test (default: the working tree)")
     add("--allowed", type=Path, default=ALLOWED, help="the file that lists the allowed failures")
     add("--jobs", type=int, default=0, help="the number of tests that run in parallel")
+    add("--all", action="store_true", help="also run the tests that have not been edited since")
     add("--list", action="store_true", help="only print the selected tests")
     return parser
 
@@ -52,6 +55,17 @@ def select_tests(project: Path, tests: list[str]) -> list[str]:
     if not selected:
         raise ValueError("none of these tests uses a real process or the public Python API")
     return selected
+
+
+def keep_edited(selected: list[str], project: Path, root: Path) -> list[str]:
+    """Narrow the selection to the recordings, and the tests that `root` has edited or deleted."""
+    kept = [
+        test
+        for test in selected
+        if f"{RECORDINGS_SUFFIX}::" in test or is_edited(test, project, root)
+    ]
+    (project / _SELECTED).write_text("".join(f"{test}\n" for test in kept))
+    return kept
 
 
 def run_tests(project: Path, tests: list[str], job_count: int) -> tuple[int, Results]:
@@ -90,6 +104,8 @@ def main(arguments: list[str] | None = None) -> int:
             allowed = read_allowed(options.allowed, root / "CHANGELOG.md")
             unpack(root, options.against, project)
             selected = select_tests(project, options.tests)
+            if not (options.all or options.tests):
+                selected = keep_edited(selected, project, root)
             if options.list:
                 print(*selected, sep="\n")
                 return 0

@@ -28,7 +28,7 @@ _SERVER_PACKAGES = ("etcdpy.server.", "etcdpy.cluster.", "etcdpy.mvcc.", "etcdpy
 #: Their tests check the project's own tools, and start members only as test data.
 _TOOL_FOLDERS = ("tests/benchmarks/", "tests/harness/", "tests/packaging/")
 #: Each replays recordings of etcd, and leaves most of them to soak runs.
-_RECORDINGS_SUFFIX = "_golden.py"
+RECORDINGS_SUFFIX = "_golden.py"
 #: This case replays a recording on internal classes, and the case `etcdpy` on a real member.
 _INTERNAL_CASE = "faces"
 
@@ -94,7 +94,7 @@ def _is_wanted_case(item: pytest.Item) -> bool:
         return False
     if item.get_closest_marker("acceptance") or item.get_closest_marker("live"):
         return False
-    if item.path.name.endswith(_RECORDINGS_SUFFIX):
+    if item.path.name.endswith(RECORDINGS_SUFFIX):
         return _INTERNAL_CASE not in _parameters_of(item)
     return not item.get_closest_marker("soak")
 
