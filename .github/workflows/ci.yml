@@ -24,7 +24,7 @@ jobs:
       image: python:3.14-bookworm
       # Tests mount file systems and create networks. An overlay needs a /tmp that is no overlay.
       options: --privileged --volume /tmp
-    timeout-minutes: 60
+    timeout-minutes: 50
     steps:
       - uses: actions/checkout@v7
         with:

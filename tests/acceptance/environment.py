@@ -6,13 +6,14 @@ They get their own environments, because they need older libraries than etcdpy d
 import os
 import shutil
 import subprocess
-import sys
 from collections.abc import Sequence
 from pathlib import Path
 
 import pytest
 
 from tests.harness.deadlines import LONG_DEADLINE_S
+from tests.harness.process import ROOT
+from tools.pythons import PYTHONS
 
 
 def run_or_skip(
@@ -36,9 +37,12 @@ def run_or_skip(
 
 
 def python_with(directory: Path, *requirements: str) -> Path:
-    """Create an environment with these requirements, and return its Python."""
+    """Create an environment with these requirements, and return its Python.
+
+    That is the oldest supported one, because old libraries have no builds for the newest.
+    """
     python = directory / "bin" / "python"
-    run_or_skip([sys.executable, "-m", "venv", str(directory)], directory.parent)
+    run_or_skip([f"python{PYTHONS[0]}", "-m", "venv", str(directory)], ROOT)
     pip = [str(python), "-m", "pip", "install", "--quiet", "--disable-pip-version-check"]
     run_or_skip([*pip, *requirements], directory)
     return python

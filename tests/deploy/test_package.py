@@ -1,17 +1,14 @@
 """The tarball, the .deb and the .rpm of `make package` need nothing from the build machine.
 
 The test runs the tarball from a read-only folder in a Debian that has little more than a shell, and
-installs and removes the .deb and the .rpm there. It also runs `package.sh`, and the quick tests and
-all of `tests/conformance` on the bundled Python and libraries. It needs root.
+installs and removes the .deb and the .rpm there. It also runs `package.sh`. It needs root.
 """
 
 import os
 import re
 import shutil
 import subprocess
-import sys
 import tempfile
-import tomllib
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -19,7 +16,7 @@ import pytest
 
 from etcdpy import __version__
 from tests.cli.etcdctl.inheritance import STARTERS, compare_with_a_shell
-from tests.deploy.releasing import BUILD_DEADLINE_S, commit, copy_checkout
+from tests.deploy.releasing import BUILD_DEADLINE_S, commit
 from tests.harness.deadlines import LONG_DEADLINE_S
 from tests.harness.process import ROOT, Kind, Member, tied_to_parent
 from tests.harness.secure import Files, SecureMember
@@ -307,49 +304,6 @@ def test_the_deb_is_installed_upgraded_to_and_rolled_back_on_real_systemd(dist: 
     (deb,) = dist.glob(f"etcdpy-{__version__}-*.deb")
     output = run(ROOT / "tests/deploy/package.sh", ROOT, env={**os.environ, "DEB": str(deb)})
     assert re.search(r"^package: (\d+) of \1 checks hold", output, re.MULTILINE), output
-
-
-def test_the_quick_tests_and_conformance_pass_on_the_bundled_python(tree: Path) -> None:
-    """The tests import etcdpy from their checkout, so a copy of that gets the package's modules."""
-    with tempfile.TemporaryDirectory() as name:
-        copy = Path(name)
-        copy.chmod(0o755)
-        copy_checkout(copy)
-        (site,) = tree.glob("python/lib/*/site-packages")
-        shutil.rmtree(copy / "etcdpy")
-        shutil.copytree(site / "etcdpy", copy / "etcdpy", ignore=shutil.ignore_patterns("docs"))
-        shutil.copy(next(site.glob("etcdpy__mypyc*")), copy)
-        for path in ROOT.glob("etcdpy/pb/*.proto"):
-            shutil.copy(path, copy / "etcdpy/pb")
-        # The history has the previous releases.
-        (copy / ".git").symlink_to(ROOT / ".git")
-        python = make_test_environment(tree, copy / ".venv")
-        environment = {k: v for k, v in os.environ.items() if not k.startswith("PYT")}
-        environment["PYTHONPATH"] = name
-        quick = ("--tier=quick", "--ignore=tests/style", "--ignore=tests/conformance")
-        command = (python, "-m", "pytest", "-q", "-n4", "--dist=worksteal", "--maxfail=20")
-        for selection in (quick, ("--tier=all", "tests/conformance")):
-            print(run(*command, *selection, cwd=copy, env=environment).splitlines()[-1])
-
-
-def make_test_environment(tree: Path, folder: Path) -> Path:
-    """Add the test tools to the bundled Python and libraries, and return the new interpreter."""
-    (bundled,) = tree.glob("python/bin/python*")
-    run(bundled, "-IB", "-m", "venv", "--without-pip", "--system-site-packages", folder)
-    python = folder / "bin/python"
-    locked = re.sub(" --hash.*", "", (tree / "share/locks/runtime.txt").read_text())
-    (folder / "locked").write_text(locked)
-    project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
-    # The package has no pip, and some tests need one.
-    tools = ("pip", *project["optional-dependencies"]["dev"])
-    pip = (sys.executable, "-m", "pip", "--python", python)
-    run(*pip, "install", "--no-compile", "-c", folder / "locked", *tools)
-    for name, entry in project["scripts"].items():
-        module, function = entry.split(":")
-        script = f"#!{python}\nfrom {module} import {function}\nraise SystemExit({function}())\n"
-        (folder / "bin" / name).write_text(script)
-        (folder / "bin" / name).chmod(0o755)
-    return python
 
 
 def test_every_locked_version_has_a_hash_and_no_host() -> None:

@@ -1,4 +1,4 @@
-"""The GitHub workflow runs all that `.ci/run` runs without an argument."""
+"""The GitHub workflows run all that `.ci/run` and `make soak` run."""
 
 import re
 import subprocess
@@ -16,3 +16,10 @@ def test_the_workflow_runs_each_job_of_the_script() -> None:
     workflow = yaml.safe_load((ROOT / ".github/workflows/ci.yml").read_text())["jobs"]["test"]
     assert workflow["strategy"]["matrix"]["job"] == jobs
     assert workflow["steps"][-1]["run"] == ".ci/run ${{ matrix.job }}"
+
+
+def test_the_weekly_workflow_runs_each_part_of_make_soak() -> None:
+    (parts,) = re.findall(r"^SOAK_PARTS := (.+)", (ROOT / "tools/soak.mk").read_text(), re.M)
+    workflow = yaml.safe_load((ROOT / ".github/workflows/soak.yml").read_text())["jobs"]["soak"]
+    assert workflow["strategy"]["matrix"]["part"] == parts.split()
+    assert workflow["steps"][-1]["run"] == "make soak-${{ matrix.part }}"
