@@ -3,7 +3,7 @@
 import pytest
 
 from etcdpy.cli.etcdctl.output import prompts
-from etcdpy.cli.etcdctl.v2 import invocation
+from etcdpy.cli.etcdctl.v2 import client, invocation
 from etcdpy.cli.etcdctl.v2.etcdctl import main
 from tests.cli.etcdctl.in_process import run
 from tests.harness.auth_requests import FAST_HASHES
@@ -118,7 +118,10 @@ def test_the_input_of_a_script_is_not_taken_for_the_password(plain):
     assert (code, out, "Insufficient credentials" in err) == (4, "", True)
 
 
-def test_a_password_for_https_is_not_sent_to_an_advertised_http_url(plain, files, tmp_path):
+def test_a_password_for_https_is_not_sent_to_an_advertised_http_url(
+    plain, files, tmp_path, monkeypatch
+):
+    monkeypatch.setattr(client, "is_local", lambda _: False)  # as if `plain` were another machine
     flags = (*files.server.flags(""), f"--advertise-client-urls={plain.client_url}")
     with SecureMember(Kind.ETCDPY, tmp_path, *flags, tls=files.context()) as member:
         login = {"ENDPOINTS": member.start().client_url, "CACERT": files.authority.path}
