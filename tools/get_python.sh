@@ -12,6 +12,9 @@ for newest; do
     newest_first="$newest $newest_first"
 done
 
+# py-rattler, which downloads Python, runs on nothing older.
+DOWNLOADER_OLDEST=3.10
+
 # The real path also works for other users and in other directories, unlike one of pyenv's shims.
 PROBE='import ensurepip, os, sys
 if sys.version_info < tuple(map(int, sys.argv[1].split("."))):
@@ -34,10 +37,20 @@ exit_if_suitable "$folder/bin/python3"
 work=$(mktemp -d "$folder.XXXXXX")
 trap 'rm -rf "$work"' EXIT
 trap 'exit 1' HUP INT TERM
-# Outside the checkout, pyenv does not insist on the version in .python-version.
-if ! (cd / && python3 -m venv "$work") >/dev/null 2>&1; then
-    echo "etcdpy needs Python $oldest or newer, or any python3 with venv to download one." >&2
+
+make_venv() {
+    # Outside the checkout, pyenv does not insist on the version in .python-version.
+    (cd / && "$1" -c "$PROBE" "$DOWNLOADER_OLDEST" && "$1" -m venv "$work") >/dev/null 2>&1
+}
+
+# On RHEL 9, python3 stays at 3.9, and a newer one has its version in its name.
+if ! { make_venv python3 || make_venv python3.13 || make_venv python3.12 ||
+    make_venv python3.11 || make_venv python3.10; }; then
+    echo "etcdpy needs Python $oldest or newer." >&2
+    echo "To download it, Python $DOWNLOADER_OLDEST or newer with venv is enough." >&2
     echo "On Debian and Ubuntu, run: apt-get install python3-venv" >&2
+    echo "On RHEL 9, run: dnf install python3.12" >&2
+    echo "For another way, see docs/start/install.md#get-python" >&2
     exit 1
 fi
 

@@ -101,6 +101,11 @@ def test_ci_runs_a_job_on_the_python_of_the_package() -> None:
 SUITABLE = f'exec {sys.executable} "$@"'
 TOO_OLD = "exit 1"
 SHIM = f'[ "$PYENV_VERSION" = {OWN} ] && exec {sys.executable} "$@"; exit 127'
+#: An old Python with venv. It records its use, and makes an environment that cannot download.
+WITH_VENV = """case $1 in
+-c) [ "$3" = 3.10 ] && [ {minor} -ge 10 ] ;;
+-m) echo "$0" >"$3/../used" ;;
+esac"""
 
 
 def get_python(directory: Path, programs: dict[str, str]) -> subprocess.CompletedProcess:
@@ -142,3 +147,15 @@ def test_a_machine_that_cannot_download_python_gets_the_remedy(tmp_path: Path) -
     assert (done.returncode, done.stdout) == (1, "")
     assert "apt-get install python3-venv" in done.stderr
     assert [path.name for path in tmp_path.iterdir()] == ["bin"]
+
+
+def test_python_3_9_is_not_told_to_try_again(tmp_path: Path) -> None:
+    done = get_python(tmp_path, {"python3": WITH_VENV.format(minor=9)})
+    assert (done.returncode, "Try again" in done.stderr) == (1, False)
+    assert "dnf install python3.12" in done.stderr
+
+
+def test_the_python_of_that_remedy_makes_the_download(tmp_path: Path) -> None:
+    programs = {"python3": WITH_VENV.format(minor=9), "python3.12": WITH_VENV.format(minor=12)}
+    assert "Downloading Python" in get_python(tmp_path, programs).stderr
+    assert (tmp_path / "used").read_text() == f"{tmp_path}/bin/python3.12\n"
