@@ -1,4 +1,4 @@
-"""The hint about a key that exists only in v2, on a member with passwords."""
+"""The hint about a key, a user or a role that exists only in v2, on a member with passwords."""
 
 import gc
 import sys
@@ -10,6 +10,7 @@ import pytest
 
 from etcdpy.cli.etcdctl.commands.kv import v2_lookup
 from etcdpy.cli.etcdctl.etcdctl import main
+from etcdpy.cli.etcdctl.parsing.command_table import COMMANDS
 from tests.cli.etcdctl.in_process import run
 from tests.harness.auth_requests import FAST_HASHES, basic, http, succeed
 from tests.harness.cluster import Cluster
@@ -95,6 +96,38 @@ def test_no_login_is_tried_while_v2_has_no_keys(member: Member, logins) -> None:
     assert http(member, "DELETE", "/v2/keys/old", authorization=basic(ROOT)).status == 200
     assert ctl(member.client_url, "get /old") == (0, b"", b"")
     assert logins == []
+
+
+@pytest.fixture(scope="module")
+def v2_account(member: Member) -> None:
+    """Give v2 alone a user and a role named `app`."""
+    succeed(member, f"--username={ROOT}", "user", "add", "app:pw", "--read=/app", api="2")
+
+
+def account_lines() -> Iterator[tuple[str, str]]:
+    """Yield a command line for each user or role that a command needs, and the kind that it is."""
+    for command in COMMANDS:
+        names, required_count = command.read_usage()
+        for kind in ("user", "role"):
+            if f"{kind} name" in names and command.name != "role add":
+                words = {"user name": "v3", "role name": "root", f"{kind} name": "app"}
+                arguments = [words.get(name, "read") for name in names[:required_count]]
+                yield " ".join([command.name, *arguments]), kind
+
+
+@pytest.mark.usefixtures("v2_account")
+@pytest.mark.parametrize(("line", "kind"), list(account_lines()))
+def test_a_user_or_a_role_gets_the_hint(member: Member, line: str, kind: str) -> None:
+    words = [f"--endpoints={member.client_url}", f"--user={ROOT}", *line.split()]
+    code, _, err = run(words, {}, b"new\nnew\n", "/", on_terminal)
+    hint = f"the {kind} app exists only in the v2 store: set ETCDCTL_API=2"
+    # The server rejects the revocation of a role without looking for it.
+    assert (code, hint in err.decode()) == (1, line != "user revoke-role v3 app")
+
+
+def test_a_user_that_neither_api_has_gets_no_hint(member: Member) -> None:
+    error = b"Error: etcdserver: user name not found\n"
+    assert ctl(member.client_url, "user delete nobody") == (1, b"", error)
 
 
 @pytest.mark.slow
