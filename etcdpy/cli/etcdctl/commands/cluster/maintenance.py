@@ -6,7 +6,7 @@ Source: spec/v3/etcdctl3.md section 10.
 import sys
 
 from etcdpy.cli.etcdctl.commands.cluster.endpoint import ALARM_NAMES, endpoints_of
-from etcdpy.cli.etcdctl.errors import CallError, CtlError
+from etcdpy.cli.etcdctl.errors import ArgumentsError, CallError, CtlError
 from etcdpy.cli.etcdctl.invocation import Invocation
 from etcdpy.cli.etcdctl.output.formats import Lines, header_fields
 from etcdpy.pb.messages import Message
@@ -40,6 +40,8 @@ def disarm(invocation: Invocation) -> None:
 def defragment(invocation: Invocation) -> None:
     """Defragment the members at the endpoints."""
     if path := invocation.options.text("data-dir"):
+        if invocation.options.is_on("cluster"):
+            raise ArgumentsError("give only one of --data-dir and --cluster")
         from etcdpy.cli.etcdctl.commands.storage import data_dir
 
         data_dir.defragment(path)
