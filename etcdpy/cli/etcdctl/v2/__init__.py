@@ -2,6 +2,7 @@
 
     etcdctl        parses the command line and runs the command
     command_table  the names, flags, help texts and handlers of the commands
+    cluster_commands  passes `cluster`, `snapshot` and the like to the v3 commands
     flags          flag parsing, with the syntax of Go's `flag` package
     invocation     the handler's context: arguments, flags and client
     client         the v2 client, with the timeouts and messages of etcd's etcdctl

@@ -12,7 +12,13 @@ from etcdpy.cli.etcdctl.parsing import mistakes
 from etcdpy.cli.etcdctl.parsing.command import Command
 from etcdpy.cli.etcdctl.runner import run_main
 from etcdpy.cli.etcdctl.v2.client import RequestError
-from etcdpy.cli.etcdctl.v2.command_table import HELP, ROOT, find_subcommand, subcommands_of
+from etcdpy.cli.etcdctl.v2.command_table import (
+    CLUSTER_COMMANDS,
+    HELP,
+    ROOT,
+    find_subcommand,
+    subcommands_of,
+)
 from etcdpy.cli.etcdctl.v2.flags import in_order, parse
 from etcdpy.cli.etcdctl.v2.invocation import Invocation
 
@@ -26,7 +32,12 @@ def main() -> int:
 
 
 def run(words: Sequence[str]) -> int:
-    """Run a command line; return the exit code."""
+    """Run a command line; return the exit code. Raises: CtlError of a command for the cluster."""
+    if any(word in CLUSTER_COMMANDS for word in words):  # other commands skip the slow import
+        from etcdpy.cli.etcdctl.v2 import cluster_commands
+
+        if v3_words := cluster_commands.translate(words):
+            return cluster_commands.run(v3_words)
     try:
         return _run(words)
     except CtlError as error:
@@ -84,6 +95,8 @@ def _suggest(group: Command, word: str) -> str:
     from etcdpy.cli.common.unknown_commands import describe_unknown
 
     names = [command.last_word for command in subcommands_of(group)]
+    if group is ROOT:
+        names += CLUSTER_COMMANDS
     return "\n" + describe_unknown(f"etcdctl {group.name}".rstrip(), word, names)
 
 

@@ -7,7 +7,12 @@ from etcdpy.cli.etcdctl.commands.shell.examples import indent
 from etcdpy.cli.etcdctl.commands.shell.version import VERSION
 from etcdpy.cli.etcdctl.errors import CtlError
 from etcdpy.cli.etcdctl.parsing.command import Command
-from etcdpy.cli.etcdctl.v2.command_table import ROOT, find_subcommand, subcommands_of
+from etcdpy.cli.etcdctl.v2.command_table import (
+    CLUSTER_COMMANDS,
+    ROOT,
+    find_subcommand,
+    subcommands_of,
+)
 from etcdpy.cli.etcdctl.v2.examples import DESCRIPTIONS, EXAMPLES
 from etcdpy.cli.etcdctl.v2.invocation import Invocation
 
@@ -52,6 +57,8 @@ def _lines(command: Command) -> list[str]:
             *_columns([(subcommand.last_word, subcommand.summary) for subcommand in inner]),
             "",
         ]
+    if command is ROOT:
+        lines += ["COMMANDS FOR THE CLUSTER, AS IN V3:", f"   {', '.join(CLUSTER_COMMANDS)}", ""]
     for title, texts in (("DESCRIPTION:", DESCRIPTIONS), ("EXAMPLES:", EXAMPLES)):
         if command.name in texts:
             lines += [title, *indent(texts[command.name], "   "), ""]
