@@ -24,3 +24,8 @@ def test_a_user_is_not_added_both_with_and_without_a_password(ctl):
 def test_defrag_takes_a_directory_or_the_cluster(ctl):
     error = ctl("defrag", "--cluster", f"--data-dir={ctl.member.data_dir}", code=128)
     assert "only one of --data-dir and --cluster" in error
+
+
+def test_a_value_is_not_printed_as_empty_because_only_keys_were_read(ctl):
+    ctl("put", "key", "value")
+    assert "at the same time" in ctl("get", "key", "--raw", "--keys-only", code=128)

@@ -64,6 +64,8 @@ def get(invocation: Invocation) -> None:
             raise ArgumentsError(f"{name} is only for `--write-out=simple`")
         if name != "tree" and options.is_on(name) and options.is_on("tree"):
             raise ArgumentsError(f"`--tree` and `--{name}` cannot be set at the same time")
+    if options.is_on("raw") and options.is_on("keys-only"):
+        raise ArgumentsError("`--raw` and `--keys-only` cannot be set at the same time")
     if options.is_on("tree") and not _is_by_key(request):
         raise ArgumentsError("`--tree` needs the keys in ascending key order")
     has_keys = False
