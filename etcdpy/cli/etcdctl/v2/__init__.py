@@ -8,6 +8,7 @@
     client         the v2 client, with the timeouts and messages of etcd's etcdctl
     batches        reads and writes many keys, several at a time
     tree_changes   reads a tree, compares it with a document, and writes the changes
+    newer_nodes    names or removes the nodes that the source of a restore lacks
     ancestors      finds the directories above many nodes, visiting each once
     keys, watch, members, users, importing, restoring, trees, help   the handlers
 

@@ -13,10 +13,11 @@ from itertools import groupby
 from typing import Final, NamedTuple
 
 from etcdpy.base.progress import Progress
+from etcdpy.cli.common.flags import EMPTY
 from etcdpy.cli.common.http1 import Response
 from etcdpy.cli.common.v2_client import parse_json
 from etcdpy.cli.etcdctl.commands.edit.changes import Change, ChangeCounts, ConflictError
-from etcdpy.cli.etcdctl.errors import CtlError
+from etcdpy.cli.etcdctl.errors import ArgumentsError, CtlError
 from etcdpy.cli.etcdctl.output.terminal import printable
 from etcdpy.cli.etcdctl.v2.ancestors import Subtrees, directories_above
 from etcdpy.cli.etcdctl.v2.batches import CONFLICTS, NOT_FOUND, Batches, Outcome
@@ -49,7 +50,17 @@ class Plan(NamedTuple):
     expiring_count: int  # nodes that are not wanted, but stay because they have a TTL
 
 
-class _NotEmptyError(CtlError):
+class Pruning(NamedTuple):
+    """What `--prune` does about the stored nodes that are not wanted."""
+
+    first: list[Change]  # the removals that make room for a wanted node
+    last: list[Change]  # the others, which follow the writes as in v3
+    spared: set[bytes]  # nodes that a client may hold
+    obstacles: set[bytes]  # keys where a directory is wanted, and the reverse
+    stuck: set[bytes]  # the obstacles that stay, because they are spared or contain such a node
+
+
+class NotEmptyError(CtlError):
     """A directory cannot be removed."""
 
     def __init__(self, name: bytes) -> None:
@@ -150,18 +161,12 @@ def plan(
     hidden = {name for name in listed if not _is_listed(name, prefix)} if checks_hidden else set()
     visible = {name: node for name, node in listed.items() if name not in hidden}
     current = _read_current(batches, prefix, wanted, visible)
-    held = _expiring(current, current) & _expiring(current, current | wanted)
-    needed = directories_above(wanted) | set(wanted)
-    unwanted = set(current) - needed
-    removed = unwanted - {prefix} if prunes else set[bytes]()
-    skipped = removed & held
-    kept = skipped | directories_above(skipped)
-    obstacles = {name for name in unwanted if _other_type_of(name) in needed}
-    for name in sorted(obstacles):
-        can_prune = name not in kept and name not in held
-        if not (prunes and can_prune):
-            raise _other_type_error(name, can_prune=can_prune)
-    removed -= kept
+    held = find_held(current, wanted)
+    pruning = plan_pruning(current, wanted, held, prefix)
+    for name in sorted(pruning.obstacles):
+        if not prunes or name in pruning.stuck:
+            raise _other_type_error(name, can_prune=name not in pruning.stuck)
+    skipped = set(pruning.spared) if prunes else set[bytes]()
     writes = list[Change]()
     for name, node in sorted(wanted.items()):
         before = current.get(name)
@@ -174,12 +179,46 @@ def plan(
             writes.append(Change(name, node.value, before, node.lease))
     for name in sorted(skipped):
         print(f"{shown(name)} was skipped: it has a TTL, so a client may hold it", file=sys.stderr)
-    unpruned_count = _report_unpruned(hidden - needed, listed)
-    # As in v3, removals come last, except for those that make room.
-    blocking = Subtrees(obstacles)
-    first = obstacles | {name for name in removed if blocking.find_above(name)}
-    changes = [*_removals(first, current), *writes, *_removals(removed - first, current)]
+    unpruned_count = _report_unpruned(hidden - wanted.keys(), listed)
+    changes = [*pruning.first, *writes, *pruning.last] if prunes else writes
     return Plan(changes, len(skipped & wanted.keys()), unpruned_count, len(skipped - wanted.keys()))
+
+
+def find_held(current: Nodes, wanted: Nodes) -> set[bytes]:
+    """Return the stored nodes that expire, and would still do so with the wanted ones written."""
+    return _expiring(current, current) & _expiring(current, current | wanted)
+
+
+def plan_pruning(current: Nodes, wanted: Nodes, held: set[bytes], prefix: bytes | None) -> Pruning:
+    """Plan the removal of the nodes that are neither wanted nor `held`.
+
+    The node `prefix` is removed only if it is an obstacle.
+    """
+    needed = directories_above(wanted) | set(wanted)
+    unwanted = set(current) - needed
+    obstacles = {name for name in unwanted if _other_type_of(name) in needed}
+    surplus = (unwanted - {prefix}) | obstacles
+    spared = surplus & held
+    kept = spared | directories_above(spared)
+    removed = surplus - kept
+    blocking = Subtrees(obstacles)
+    first = {name for name in removed if name in obstacles or blocking.find_above(name)}
+    return Pruning(
+        first=_removals(first, current),
+        last=_removals(removed - first, current),
+        spared=spared,
+        obstacles=obstacles,
+        stuck=obstacles & kept,
+    )
+
+
+def check_pruned_path(text: str, name: str) -> None:
+    """Reject `/a/$unset` and `/a/$unset/b`, which name the wrong tree. Raises: ArgumentsError."""
+    if "//" in text or text.endswith("/"):
+        raise ArgumentsError(
+            f"a name in {name} {EMPTY}; with --prune, write it without a doubled or"
+            ' final slash, or as "/." for the root'
+        )
 
 
 def _report_unpruned(hidden: set[bytes], nodes: Nodes) -> int:
@@ -249,11 +288,11 @@ def write_changes(batches: Batches, changes: list[Change], counts: ChangeCounts)
     errors = list[Exception]()
     unremoved_count = 0
     try:
-        for outcomes in _write_in_batches(batches, changes):
+        for outcomes in write_in_batches(batches, changes):
             for change, error in outcomes:
                 if error is None:
                     counts.count(change)
-                elif isinstance(error, _NotEmptyError) and change.key[:-1] not in written:
+                elif isinstance(error, NotEmptyError) and change.key[:-1] not in written:
                     print(error, file=sys.stderr)
                     unremoved_count += 1
                 else:
@@ -277,7 +316,7 @@ def write_changes(batches: Batches, changes: list[Change], counts: ChangeCounts)
         raise errors[0]
 
 
-def _write_in_batches(
+def write_in_batches(
     batches: Batches, changes: list[Change]
 ) -> Iterator[list[tuple[Change, Outcome]]]:
     """Write a batch, yield its outcomes, and so on. Raises: CtlError, RequestError."""
@@ -358,5 +397,5 @@ def _explain(change: Change, outcome: Outcome) -> Outcome:
     if change.value is None and text.startswith(NOT_FOUND):
         return None  # a missing node counts as removed, because it may have expired
     if change.value is None and text.startswith(_NOT_EMPTY):
-        return _NotEmptyError(change.key)
+        return NotEmptyError(change.key)
     return ConflictError(change.key) if text.startswith(CONFLICTS) else outcome

@@ -59,7 +59,8 @@ def test_only_missing_keys_return_unless_overwrite_is_given(ctl: Etcdctl, tmp_pa
     lines = ctl(*args, "--dry-run").splitlines()
     assert lines[0] == "! /a/changed: skipped: it exists and differs; --overwrite replaces it"
     assert lines[1] == "+ /a/gone\\x1b"
-    assert lines[3:] == ["1 to add, 0 to change, 1 unchanged, 1 skipped"]
+    assert lines[2] == "? /a/later: did not exist then; --prune deletes it"
+    assert lines[4:] == ["1 to add, 0 to change, 1 unchanged, 1 skipped"]
     code, out, _ = ctl.run(*args)
     assert code == 1
     assert out.decode().splitlines() == [*lines, "1 added, 0 changed, 1 unchanged, 1 skipped"]
@@ -174,6 +175,7 @@ def test_the_diff_decodes_objects_and_masks_secrets(ctl: Etcdctl, tmp_path: Path
         ("--from=x --deleted=5..4", 128, "--deleted must be"),
         ("--from=x --overwritten=5..4", 128, "--overwritten must be"),
         ("--from=x --overwritten=5 --deleted=5", 128, "only one of"),
+        ("--from=x --deleted=5 --prune", 128, "--prune needs a moment"),
         ("--from=x --all", 128, "--all needs"),
         ("--from=x --deleted=5 --rev=4", 128, "only one of"),
         ("--from=x --time=", 128, "--time is empty"),

@@ -37,16 +37,19 @@ def values(ctl):
     return {kv["key"]: kv.get("value", "") for kv in kvs}
 
 
-def test_newer_keys_are_deleted_only_with_prune(ctl):
+def test_newer_keys_are_deleted_only_with_prune(ctl, remember):
     ctl("put", "/app/old", "v")
-    flags = history_flags(ctl)
+    flags = remember()
     ctl("put", "/app/new", "v")
-    code, _, errors = ctl.run("restore", "/app/", *flags)
-    assert (code, list(values(ctl))) == (0, ["/app/new", "/app/old"])
+    ctl("put", "/app/leased", "v", "--ttl=900")
+    code, out, errors = ctl.run("restore", "/app/", *flags)
+    assert (code, list(values(ctl))) == (0, ["/app/leased", "/app/new", "/app/old"])
+    assert b"? /app/new: did not exist then; --prune deletes it" in out
     assert b"Kept 1 newer keys; --prune deletes them" in errors
-    ctl("restore", "/app/", *flags, "--prune")
-    assert list(values(ctl)) == ["/app/old"]
-    assert "never deletes" in ctl("restore", "/app/", "--from=x", "--prune", code=128)
+    assert "? /app/leased: did not exist then; it stays" in ctl(
+        "restore", "/app/", *flags, "--prune"
+    )
+    assert list(values(ctl)) == ["/app/leased", "/app/old"]
 
 
 @pytest.mark.slow
@@ -114,8 +117,7 @@ def test_a_released_lock_stays_released_and_a_held_one_stays_held(ctl, remember)
     flags = remember()
     ctl("del", released)
     held = ctl.hold("/app/lock")
-    prune = () if "--from" in flags else ("--prune",)
-    ctl("restore", "/app/", *flags, *prune, "--without-lease")
+    ctl("restore", "/app/", *flags, "--prune", "--without-lease")
     assert list(values(ctl)) == [held]
 
 

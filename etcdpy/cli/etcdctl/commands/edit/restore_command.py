@@ -27,8 +27,6 @@ def restore(invocation: Invocation) -> None:
     name = os.fsencode(typed)
     options = invocation.options
     if "from" in options.given:
-        if options.is_on("prune"):
-            raise ArgumentsError("--prune cannot be used with --from, which never deletes a key")
         from etcdpy.cli.etcdctl.commands.edit import restore_v3
 
         restore_v3.restore_from(invocation, name)
@@ -65,7 +63,6 @@ class _Rollback:
         self._now = selection.pin(self._client)
         self._leases = Leases(self._client)
         self._report = Report(self._options)
-        self._kept_count = 0
 
     def run(self) -> None:
         """Apply the changes, or list them in a dry run."""
@@ -81,8 +78,6 @@ class _Rollback:
             apply_changes(self._client, changes, counts, is_dry_run=is_dry_run)
             report.end_diff()
         sys.stdout.flush()
-        if self._kept_count:
-            print(f"Kept {self._kept_count} newer keys; --prune deletes them.", file=sys.stderr)
         if not is_dry_run:
             report.check_complete()
 
@@ -103,9 +98,13 @@ class _Rollback:
         then = self._selection.read(self._then)
         now = self._selection.read(self._now)
         for key, old, new in _pair_up(then, now):
-            if old is None and not self._options.is_on("prune"):
-                if is_reported:
-                    self._kept_count += 1
+            if old is None:
+                assert new is not None
+                if reason := self._report.find_reason_to_spare(new):
+                    if is_reported:
+                        self._report.keep_newer(key, reason)
+                else:
+                    yield Change(key, None, new)
                 continue
             decision = self._decide(key, old, new)
             if decision is None:
@@ -119,20 +118,18 @@ class _Rollback:
                 self._report.skip(key, decision)
 
     def _decide(
-        self, key: bytes, old: KeyValue | None, new: KeyValue | None
+        self, key: bytes, old: KeyValue, new: KeyValue | None
     ) -> Change | Skip | Doubt | None:
         """Return the change that turns `new` into `old`, why to skip it, or None if it is moot."""
-        if old and new and (old.value, old.lease) == (new.value, new.lease):
+        if new and (old.value, old.lease) == (new.value, new.lease):
             return None
         # A restored lock would block its waiters, and a deleted one would get a second holder.
         if any(kv and is_lock_key(key, kv.lease, is_empty=not kv.value) for kv in (old, new)):
             return Doubt.LOCK
-        if old is None:
-            return Change(key, None, new)
         return self._revert(old, new)
 
     def _revert(self, old: KeyValue, new: KeyValue | None) -> Change | Skip | None:
-        """Like `_decide` for a key that existed. Only `--without-lease` makes a key permanent."""
+        """Like `_decide`, except for locks. Only `--without-lease` makes a key permanent."""
         key = old.key
         has_same_value = new is not None and new.value == old.value
         is_leased_now = new is not None and new.lease != 0

@@ -23,6 +23,10 @@ def source_of(options: Options) -> Source:
         raise ArgumentsError(f"give only one of {' and '.join(moments)}")
     if options.is_on("all") and not options.given.keys() & {"deleted", "overwritten"}:
         raise ArgumentsError("--all needs --deleted or --overwritten")
+    if options.is_on("prune") and options.given.keys() & {"deleted", "overwritten"}:
+        raise ArgumentsError(
+            f"--prune needs a moment such as --time, because {moments[0]} keeps all later writes"
+        )
     for name in ("rev", "index", "log-index"):
         if name in options.given and options.number(name) <= 0:
             raise ArgumentsError(f"--{name} must be at least 1, got {options.number(name)}")

@@ -1,11 +1,13 @@
 """`restore --from`: writes v3 keys from a backup or a snapshot file into a running cluster.
 
 The source is read twice. The first pass prints the diff and remembers each key's revision, but no
-values. The second writes exactly those keys, each only if it still has that revision. No key is
-deleted, and a repeated run finds the keys of an interrupted one unchanged.
+values. The second writes exactly those keys, each only if it still has that revision. `--prune`
+then deletes the newer keys on the same condition. A repeated run finds the keys of an interrupted
+one unchanged.
 """
 
 from collections.abc import Iterable, Iterator
+from itertools import chain
 
 from etcdpy.base.lock_keys import is_lock_key
 from etcdpy.cli.etcdctl.client.connection import Client
@@ -16,6 +18,7 @@ from etcdpy.cli.etcdctl.commands.edit.changes import (
     is_too_large,
     try_batch,
 )
+from etcdpy.cli.etcdctl.commands.edit.pruning import find_unwanted
 from etcdpy.cli.etcdctl.commands.edit.restore_leases import Leases
 from etcdpy.cli.etcdctl.commands.edit.restore_report import Report, Skip
 from etcdpy.cli.etcdctl.commands.edit.restore_selection import Selection, select, widest_selection
@@ -47,7 +50,12 @@ def restore_from(invocation: Invocation, name: bytes) -> None:
 
         selection = select(name, lambda literal: any(saved_keys(literal)), is_prefix=is_prefix)
         restore = _Restore(client, report, drops_leases=invocation.options.is_on("without-lease"))
-        restore.plan(saved_keys(selection), selection.pin(client).read(), backup)
+        stored = selection.pin(client)
+        restore.plan(saved_keys(selection), stored.read(), backup)
+        report.check_found(backup.description)
+        if not source.span:
+            wanted = (saved.key for saved in saved_keys(selection))
+            restore.plan_newer(find_unwanted(selection.read(stored), wanted))
         if report.approve(backup.description):
             with report.writing():
                 restore.write(backup.keys())
@@ -63,6 +71,7 @@ class _Restore:
         self._limits = BatchLimits()
         #: For each key to write, its `mod_revision` in the diff, or 0 if it was missing.
         self._planned = dict[bytes, int]()
+        self._removals = list[Change]()
         self._leases = Leases(client)
 
     def plan(
@@ -109,10 +118,20 @@ class _Restore:
             if saved.key in self._planned and is_terminating(saved.value):
                 report.note_terminating(saved.key, backup.marks.get(saved.key, saved.mod_revision))
 
+    def plan_newer(self, newer: Iterable[KeyValue]) -> None:
+        """Decide about each key that the source lacks."""
+        for kv in newer:
+            if reason := self._report.find_reason_to_spare(kv):
+                self._report.keep_newer(kv.key, reason)
+            else:
+                before = KeyValue(key=kv.key, mod_revision=kv.mod_revision)  # without the value
+                self._removals.append(Change(kv.key, None, before))
+                self._report.plan_removal(kv.key)
+
     def write(self, wanted: Iterable[V3Key]) -> None:
-        """Write the planned keys."""
+        """Write the planned keys, and then delete the newer ones."""
         changes = (self._change_of(saved) for saved in wanted if saved.key in self._planned)
-        for batch in batches(changes, self._limits):
+        for batch in batches(chain(changes, self._removals), self._limits):
             self._write_batch(batch)
 
     def _change_of(self, saved: V3Key) -> Change:
@@ -151,7 +170,10 @@ class _Restore:
                 break
             batch = self._skip(batch, modified, Skip.MODIFIED)
         for change in batch:
-            self._report.count_written(is_new=change.before is None)
+            if change.value is None:
+                self._report.count_removed()
+            else:
+                self._report.count_written(is_new=change.before is None)
 
     def _skip(self, batch: list[Change], keys: list[bytes], reason: Skip) -> list[Change]:
         """Report the keys as skipped, and return the rest of the batch."""

@@ -1,0 +1,131 @@
+"""The v2 nodes that the source of a restore lacks. `--prune` removes them as `import` does.
+
+Unlike a file, a backup has all hidden keys, so those that it lacks are removed too.
+"""
+
+import os
+import re
+import sys
+from collections.abc import Iterable
+from typing import Final
+
+from etcdpy.cli.etcdctl.commands.edit.changes import Change, ConflictError
+from etcdpy.cli.etcdctl.commands.edit.restore_report import Report, Skip, Spared
+from etcdpy.cli.etcdctl.errors import CtlError
+from etcdpy.cli.etcdctl.v2.batches import Batches
+from etcdpy.cli.etcdctl.v2.client import RequestError
+from etcdpy.cli.etcdctl.v2.tree_changes import (
+    Nodes,
+    NotEmptyError,
+    find_held,
+    is_directory,
+    is_in_locks,
+    is_text,
+    plan_pruning,
+    read_tree,
+    write_in_batches,
+)
+from etcdpy.pb.messages.kv import KeyValue
+from etcdpy.server.restore.continuous.extracting import V2Node
+
+#: Matches each byte of a decoded name or value that is not valid UTF-8.
+INVALID_BYTE: Final = re.compile("[\udc80-\udcff]")
+
+
+class NewerNodes:
+    """The newer nodes of one restore. The methods raise CtlError and RequestError."""
+
+    def __init__(self, batches: Batches, report: Report) -> None:
+        self._batches = batches
+        self._report = report
+        self._pruning = plan_pruning(Nodes(), Nodes(), set(), None)
+
+    def find(self, path: str, saved: Iterable[V2Node]) -> None:
+        """Compare the cluster's nodes at and below a path with those of the source."""
+        wanted = Nodes()
+        for node in saved:
+            name = _listed_name_of(node)
+            wanted[name] = KeyValue(key=name, lease=1 if node.expires_ns else 0)
+        current = self._read(path)
+        # Only --overwrite can take the TTL from a directory, and so from the keys in it.
+        held = find_held(current, wanted if self._report.overwrites else Nodes())
+        locks = {name for name in current if is_in_locks(name)}
+        self._pruning = plan_pruning(current, wanted, held | locks, None)
+
+    def _read(self, path: str) -> Nodes:
+        prunes = self._report.prunes
+        try:
+            top = os.fsencode(path.rstrip("/"))
+            listing = read_tree(self._batches.client, top, wants_hidden=True)
+        except (CtlError, RequestError) as error:
+            if prunes:
+                raise
+            # A user who may not list the directory can still restore the keys in it.
+            print(f"Warning: newer keys cannot be listed: {error}", file=sys.stderr)
+            return Nodes()
+        if listing is None:
+            return Nodes()
+        if prunes and not listing.has_hidden and top not in listing.nodes:
+            print(
+                "Warning: the server did not list hidden keys, whose names begin with _,"
+                " so --prune leaves them",
+                file=sys.stderr,
+            )
+        return listing.nodes
+
+    def makes_room_for(self, path: str) -> bool:
+        """Return whether `remove_obstacles` removes a node of the other type from this path."""
+        name = os.fsencode(path)
+        obstacles = self._pruning.obstacles
+        is_blocked = name in obstacles or name + b"/" in obstacles
+        is_stuck = name in self._pruning.stuck or name + b"/" in self._pruning.stuck
+        return self._report.prunes and is_blocked and not is_stuck
+
+    def plan(self) -> None:
+        """Add the newer nodes to the diff."""
+        report = self._report
+        pruning = self._pruning
+        for name in sorted(change.key for change in (*pruning.first, *pruning.last)):
+            if not report.prunes:
+                report.keep_newer(name, Spared.UNPRUNED)
+            elif is_text(name):
+                report.plan_removal(name)
+            else:
+                report.skip(name, Skip.INVALID_NAME)
+        for name in sorted(pruning.spared):
+            if not is_in_locks(name):
+                report.keep_newer(name, Spared.EXPIRING)
+            elif not is_directory(name):
+                report.keep_newer(name, Spared.LOCK)
+
+    def remove_obstacles(self) -> None:
+        """With `--prune`, remove the keys that are where a directory was, and the reverse."""
+        self._remove(self._pruning.first)
+
+    def remove_others(self) -> None:
+        """With `--prune`, remove the remaining newer nodes."""
+        self._remove(self._pruning.last)
+
+    def _remove(self, removals: list[Change]) -> None:
+        if not self._report.prunes:
+            return
+        planned = [change for change in removals if is_text(change.key)]
+        for outcomes in write_in_batches(self._batches, planned):
+            errors = list[Exception]()
+            for change, error in outcomes:
+                if error is None:
+                    self._report.count_removed()
+                elif isinstance(error, ConflictError):
+                    self._report.skip(change.key, Skip.MODIFIED)
+                elif isinstance(error, NotEmptyError):
+                    self._report.skip(change.key, Skip.NOT_EMPTY)
+                else:
+                    errors.append(error)
+            if errors:
+                raise errors[0]
+
+
+def _listed_name_of(node: V2Node) -> bytes:
+    """Return a node's name as `read_tree` has it, where all invalid bytes look the same."""
+    path = INVALID_BYTE.sub("\udc80", node.path)
+    return path.encode(errors="surrogatepass") + (b"/" if node.value is None else b"")
