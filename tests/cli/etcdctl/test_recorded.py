@@ -14,7 +14,7 @@ from tests.conformance.v3.player import start
 from tests.harness.cluster import Cluster
 from tests.harness.process import AS_3_5, Kind, Member
 
-pytestmark = [pytest.mark.slow, OPEN_SOCKETS]
+pytestmark = [pytest.mark.slow, *OPEN_SOCKETS]
 
 #: Sessions that mostly wait, or that start many processes.
 SLOW = ("lease", "watch", "lock", "elect", "endpoint", "make_mirror", "cluster", "global_flags")

@@ -41,7 +41,7 @@ from tests.integration.storage.campaign import storage_options
 from tests.integration.storage.damage import check_exit, flip, load, write_history
 from tests.integration.storage.served import DEADLINE_S
 
-pytestmark = [pytest.mark.slow, LEAVES_SOCKETS]
+pytestmark = [pytest.mark.slow, *LEAVES_SOCKETS]
 
 
 def connect(member: Member, password: str | None = None) -> Client:

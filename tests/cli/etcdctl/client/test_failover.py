@@ -12,7 +12,7 @@ from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, Member, wait_until
 from tests.harness.proxy import GrpcProxy
 
-pytestmark = [pytest.mark.slow, LEAVES_SOCKETS]
+pytestmark = [pytest.mark.slow, *LEAVES_SOCKETS]
 SERVERS = [
     Kind.ETCDPY,
     pytest.param(

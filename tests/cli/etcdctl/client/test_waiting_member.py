@@ -13,7 +13,7 @@ from tests.harness.deadlines import DEADLINE_S
 from tests.harness.ports import free_port
 from tests.harness.process import wait_until
 
-pytestmark = [pytest.mark.slow, LEAVES_SOCKETS]
+pytestmark = [pytest.mark.slow, *LEAVES_SOCKETS]
 
 
 def test_the_condition_replaces_the_guess_that_it_is_not_etcd(tmp_path: Path) -> None:

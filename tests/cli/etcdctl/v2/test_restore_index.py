@@ -11,7 +11,7 @@ from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, Member, wait_until
 from tests.server.backup.shipping.helpers import QUICK
 
-pytestmark = [pytest.mark.slow, LEAVES_SOCKETS]
+pytestmark = [pytest.mark.slow, *LEAVES_SOCKETS]
 
 
 def test_that_version_is_restored_or_the_command_fails(tmp_path: Path) -> None:

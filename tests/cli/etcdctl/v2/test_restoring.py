@@ -17,7 +17,7 @@ from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, Member, wait_until
 from tests.server.backup.shipping.helpers import QUICK
 
-pytestmark = [pytest.mark.slow, LEAVES_SOCKETS]
+pytestmark = [pytest.mark.slow, *LEAVES_SOCKETS]
 
 
 def test_a_directory_is_restored_with_its_hidden_keys_and_ttls(

@@ -11,7 +11,7 @@ from etcdpy.cli.etcdctl.v2.values import Write
 from tests.cli.etcdctl.cluster import LEAVES_SOCKETS
 
 pytest_plugins = ("tests.harness.plugin",)
-pytestmark = [pytest.mark.slow, LEAVES_SOCKETS]
+pytestmark = [pytest.mark.slow, *LEAVES_SOCKETS]
 
 LARGE = b"\xff" * (BODY_BYTES_MAX // 3 + 1)
 IF_NEW = {"prevExist": "false"}

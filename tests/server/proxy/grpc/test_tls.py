@@ -12,7 +12,7 @@ from tests.harness.proxy import GrpcProxy
 from tests.harness.secure import UNANSWERED, Files, SecureMember
 from tests.harness.secure_grpc_proxy import SecureProxy
 
-pytestmark = [pytest.mark.slow, LEAVES_SOCKETS]
+pytestmark = [pytest.mark.slow, *LEAVES_SOCKETS]
 
 
 def test_certificates_are_presented_and_required(tmp_path: Path) -> None:
