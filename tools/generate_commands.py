@@ -31,7 +31,11 @@ This page lists the commands and flags of [etcdctl for v2](#etcdctl-for-v2) and
 [for v3](#etcdctl-for-v3), [etcdutl](#etcdutl) and [etcdpy](#etcdpy). `COMMAND --help` also prints
 an example, and [Use etcdctl](../guides/etcdctl.md) shows the everyday jobs. To turn off a flag that
 is true by default, write `=false` after it."""
-_V2_INTRODUCTION = "These commands need `ETCDCTL_API=2`. The global flags go before the command:"
+_V2_INTRODUCTION = (
+    "These commands need `ETCDCTL_API=2`. The [v3 commands](#etcdctl-for-v3) for the cluster also"
+    f" work with it: {', '.join(f'`{name}`' for name in v2.CLUSTER_COMMANDS)}."
+    " The global flags go before the command:"
+)
 _V3_INTRODUCTION = (
     "Each global flag can also be set in the environment, such as `ETCDCTL_ENDPOINTS` for"
     " `--endpoints`:"
