@@ -17,7 +17,7 @@ from tests.style.blocks import get_block
 
 __all__ = ["machine", "reader"]  # fixtures
 
-pytestmark = [pytest.mark.slow, MARKS]
+pytestmark = [pytest.mark.slow, *MARKS]
 
 KEY = "/elections/scheduler"
 NAMES = ("a", "b", "c")

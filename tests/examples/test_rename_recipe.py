@@ -8,7 +8,7 @@ from tests.style.files import ROOT
 
 __all__ = ["machine", "reader"]  # fixtures
 
-pytestmark = [pytest.mark.slow, MARKS]
+pytestmark = [pytest.mark.slow, *MARKS]
 
 
 def test_it_stops_at_a_hidden_key_and_moves_one_that_is_named(reader: Reader) -> None:

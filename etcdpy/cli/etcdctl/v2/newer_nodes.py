@@ -60,7 +60,7 @@ class NewerNodes:
         except (CtlError, RequestError) as error:
             if prunes:
                 raise
-            # A user who may not list the directory can still restore the keys in it.
+            # A listing that is too deep or too slow must not keep the old keys from returning.
             print(f"Warning: newer keys cannot be listed: {error}", file=sys.stderr)
             return Nodes()
         if listing is None:
