@@ -9,6 +9,7 @@ from tests.cli.etcdctl.v2.our_etcdctl import OurCtl
 from tests.harness.auth_requests import FAST_HASHES
 from tests.harness.process import Kind, Member
 
+pytest_plugins = ("tests.harness.plugin",)
 pytestmark = [pytest.mark.slow, *LEAVES_SOCKETS]
 
 
