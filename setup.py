@@ -164,6 +164,7 @@ _PATTERNS = (
     "server/v2/listing_body",
     "server/v2/metering",
     "server/v2/member_backend",
+    "server/v2/misspelt_reads",
     "server/v2/mistakes",
     "server/v2/params",
     "server/v2/quorum_reads",

@@ -2,13 +2,14 @@
 # Keep a directory's listing in a file, and run a command each time that the file changes.
 # The file keeps its mode, and also its owner and group if this script may set them. A new file gets
 # its mode from the umask. If FILE is a symbolic link, its target is replaced.
+# While the directory does not exist, the file stays as it is.
 : "${2?usage: mirror.sh DIRECTORY FILE [COMMAND...]}"
 . "$(dirname "$0")/v2.sh" || exit
 directory=$(v2_escape "/${1#/}") || exit
 directory=${directory%/}/  # a role for /app/* may read /app/, but not /app
 directory_name=$1 file_name=$2; shift 2
 
-download() (  # prints the listing's index
+download() (  # prints the response's index; exits with 100 if the directory does not exist
     umask 077  # the listing may hold secrets
     # The curl of a killed mirror.sh may still be waiting. It keeps the file that is removed here.
     rm -f "$file.new"
@@ -16,24 +17,12 @@ download() (  # prints the listing's index
         -o /dev/fd/3 -w '%header{x-etcd-index}' 3>"$file.new"
     case $? in
         0) ;;
-        22) cat "$file.new" >&2; exit 1 ;;  # the member's reason
+        22) ! grep -q '^{"errorCode":100,' "$file.new" || exit 100
+            cat "$file.new" >&2; exit 1 ;;  # the member's reason
         *) exit 1 ;;
     esac
     [ -z "$(tail -c 1 "$file.new")" ] || { echo 'mirror.sh: the listing is cut off' >&2; exit 1; }
 )
-may_install() {  # a mistyped directory has an empty listing too, which must not empty the file
-    [ ! -s "$file.new" ] || directory_state=seen
-    [ "$directory_state" != seen ] || return 0
-    v2_try "/keys$directory"
-    case $v2_status in
-        200) directory_state=seen; return 1 ;;  # list it again, because it may have just been created
-        404) ;;
-        *) v2_report; return 1 ;;
-    esac
-    [ "$directory_state" = missing ] || printf 'mirror.sh: %s does not exist; waiting for it\n' "$directory_name" >&2
-    directory_state=missing
-    [ ! -s "$file" ]
-}
 replace() {
     mode='=rw'  # less the umask
     if [ -e "$file" ]; then
@@ -44,16 +33,17 @@ replace() {
     chmod "$mode" "$file.new" && touch "$file.due" && mv -f "$file.new" "$file"
 }
 
-index=0 directory_state=unknown
+index=0
 while :; do
     file=$file_name
     [ ! -L "$file" ] || file=$(realpath -- "$file") || exit  # `mv` would replace the link
     [ -f "$file" ] || [ ! -e "$file" ] || { printf 'mirror.sh: %s is not a regular file\n' "$file" >&2; exit 1; }
-    if index=$(download) && may_install; then
-        cmp -s "$file.new" "$file" || replace || { index=0; sleep 1; continue; }
-    else
-        index=0  # a failed response can have an index too, which would skip a change
-    fi
+    index=$(download)
+    case $? in
+        0) cmp -s "$file.new" "$file" || replace || { index=0; sleep 1; continue; } ;;
+        100) printf 'mirror.sh: %s does not exist; waiting for it\n' "$directory_name" >&2 ;;
+        *) index=0 ;;  # a failed response can have an index too, which would skip a change
+    esac
     if [ -e "$file.due" ] && ! { "$@" && rm "$file.due"; }; then
         echo 'mirror.sh: the command failed; repeating it in 5 seconds' >&2
         index=0

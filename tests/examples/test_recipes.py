@@ -83,7 +83,7 @@ def test_every_request_fails_visibly_while_the_member_is_down(machine: Reader, p
         assert CONNECTION_FAILED in machine.read("errors"), request
 
 
-@pytest.mark.parametrize("fragment", ["--data-raw", "listing=", "mktemp", "./swap.sh", "/once/"])
+@pytest.mark.parametrize("fragment", ["--data-raw", "$v2_body", "mktemp", "./swap.sh", "/once/"])
 def test_a_script_fails_visibly_while_the_member_is_down(machine: Reader, fragment: str) -> None:
     script = machine.cron(f"! (set +e +o pipefail\n{get_block(PAGE, fragment).text})")
     (line,) = script.finish().splitlines()
@@ -120,6 +120,20 @@ def test_the_pointer_switches_only_to_complete_settings(reader: Reader) -> None:
     assert reader.run(URLS + read) == "host=db1\n"
     settings = reader.run(f"{URLS}password={QUOTED}\n{write}{read}")
     assert settings == f"host=db2\npassword={ESCAPED}\n"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("pointer", ["blu", ""])
+def test_a_wrong_pointer_yields_no_settings(reader: Reader, pointer: str) -> None:
+    _, read = (one for one in list_commands(CURL_GUIDE) if "/db/current" in one)
+    reader.put("/db/blue/host", "db1")
+    reader.put("/db/current", pointer)
+    assert reader.run(f"{URLS}({read}) 2>/dev/null || echo failed") == "failed\n"
+
+
+def test_the_guides_deletion_stops_at_an_empty_variable(machine: Reader) -> None:
+    (deletion,) = (one for one in list_commands(CURL_GUIDE) if "${name:?}" in one)
+    assert "name: parameter null" in machine.run(f"{URLS}name=\n! ({deletion}) 2>&1")
 
 
 @pytest.mark.slow
@@ -215,7 +229,7 @@ def queue(reader: Reader) -> Reader:
 @pytest.mark.slow
 def test_a_worker_gets_each_job_exactly_and_in_order(queue: Reader) -> None:
     name = start_script(queue, "--data-raw", "job=@second").finish().strip().removeprefix("/jobs/")
-    assert start_script(queue, "listing=").finish() == ""
+    assert start_script(queue, "$v2_body").finish() == ""
     assert queue.curl("$raw/") == ""
     # Another worker has listed the job before it was finished.
     assert queue.cron(f"sh run-job.sh {name}").finish() == ""
@@ -223,24 +237,29 @@ def test_a_worker_gets_each_job_exactly_and_in_order(queue: Reader) -> None:
 
 
 @pytest.mark.slow
+def test_a_worker_has_nothing_to_do_before_the_first_job(reader: Reader) -> None:
+    assert start_script(reader, "$v2_body").finish() == ""
+
+
+@pytest.mark.slow
 def test_a_job_stays_if_its_program_fails(queue: Reader) -> None:
     (queue.directory / "broken").touch()
-    start_script(queue, "listing=").finish(1)
+    start_script(queue, "$v2_body").finish(1)
     assert queue.curl("$raw/jobs/").endswith(f"={ESCAPED}\n")
 
 
 @pytest.mark.slow
 def test_a_job_is_skipped_while_it_runs_and_survives_its_workers_crash(queue: Reader) -> None:
     (queue.directory / "stuck").touch()
-    worker = start_script(queue, "listing=", "echo $$ > worker; export TMPDIR=$PWD")
+    worker = start_script(queue, "$v2_body", "echo $$ > worker; export TMPDIR=$PWD")
     queue.wait_for_file("handled", VALUE)
-    assert start_script(queue, "listing=").finish() == ""
+    assert start_script(queue, "$v2_body").finish() == ""
     assert queue.read("handled") == VALUE
     os.killpg(int(queue.read("worker")), signal.SIGKILL)
     worker.finish(-signal.SIGKILL)
     wait_until(lambda: not queue.is_running("./handle"), DEADLINE_S, "the guard to end the job")
     (queue.directory / "stuck").unlink()
     queue.curl("-f $raw/locks?recursive=true -XDELETE")  # instead of waiting for the lock's TTL
-    start_script(queue, "listing=").finish()
+    start_script(queue, "$v2_body").finish()
     assert queue.read("handled") == VALUE * 2
     assert queue.curl("$raw/jobs/") == ""

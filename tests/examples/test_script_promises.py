@@ -83,13 +83,37 @@ def test_a_missing_directory_does_not_empty_a_file(reader: Reader) -> None:
     (reader.directory / "file").write_text("precious\n")
     mirror = reader.cron("mirror.sh /d file sh -c 'echo reloaded; cat file'")
     message = "mirror.sh: /d does not exist; waiting for it\n"
-    wait_until(mirror.output, DEADLINE_S, "the message")
+    mirror.wait_for(message)
+    complaint = mirror.output()  # curl's own line comes first
     assert reader.read("file") == "precious\n"
     reader.put("/d/a", "1")
     mirror.wait_for("a=1\n")
-    assert mirror.output() == f"{message}reloaded\na=1\n"
+    assert mirror.output() == f"{complaint}reloaded\na=1\n"
     reader.curl("-f $raw/d?recursive=true -XDELETE")
-    reader.wait_for_file("file", "")
+    wait_until(lambda: mirror.output().endswith(message), DEADLINE_S, "the second message")
+    assert reader.read("file") == "a=1\n"
+    reader.put("/d/b", "2")
+    mirror.wait_for("b=2\n")
+    assert mirror.output() == f"{complaint}reloaded\na=1\n{complaint}reloaded\nb=2\n"
+
+
+@pytest.mark.slow
+def test_every_script_works_in_a_missing_directory(reader: Reader) -> None:
+    reader.define('curl() { echo "$*" >> requests; command curl "$@"; }')
+    follower = reader.cron("follow.sh /web")
+    wait_until(lambda: "wait=true" in (reader.read("requests") or ""), DEADLINE_S, "the watch")
+    mirror = reader.cron("mirror.sh /web file echo reloaded")
+    mirror.wait_for("does not exist")
+    assert reader.read("file") is None
+    reader.cron("register.sh /web/a up")
+    reader.wait_for_file("file", "a=up\n")
+    follower.wait_for("}\n")
+    assert json.loads(follower.output().splitlines()[0])["node"]["value"] == "up"
+
+    assert reader.cron("lock.sh /locks/a echo ran").finish() == "ran\n"
+    index = reader.put("/gone/a", "old")
+    reader.curl("-f $raw/gone?recursive=true -XDELETE")
+    assert reader.cron(f"swap.sh /gone/a {index} new").finish(1).endswith("conflict\n")
 
 
 @pytest.mark.slow
@@ -97,7 +121,7 @@ def test_an_empty_registry_is_mirrored(reader: Reader) -> None:
     reader.curl("-f $keys/empty -XPUT -d dir=true")
     (reader.directory / "stale").write_text("a=gone\n")
     reader.cron("mirror.sh /empty stale")
-    reader.cron("mirror.sh /unused new")
+    reader.cron("mirror.sh /empty new")
     reader.wait_for_file("stale", "")
     reader.wait_for_file("new", "")
 

@@ -19,7 +19,7 @@ from tests.harness.deadlines import DEADLINE_S
 from tests.harness.ports import free_port
 from tests.harness.process import Member, wait_until
 from tests.integration.auth_setup import REJECTING, REJECTION, REQUESTS, http_requests
-from tests.integration.permissions import ROUTES, RPCS, Needs
+from tests.integration.permissions import ROUTES, RPCS, Needs, body_for
 
 #: A file in the member's directory. It exists while requests wait for their responses.
 SENT_FILE = "sent"
@@ -105,7 +105,7 @@ class AnonymousClient(Background):
     def _list_requests(self, client: Client) -> Iterator[Awaitable[Response | None]]:
         for port, method, path, needs in http_requests():
             has_value = needs is Needs.V2_KEYS and method in ("PUT", "POST")
-            yield self._request(port, method, path, "value=1" * has_value, needs)
+            yield self._request(port, method, path, body_for(path) * has_value, needs)
         script = Script()
         script.saved["peer_url"] = self._member.peer_url
         prefixes = [path for path, needs in ROUTES["client"].items() if Needs.RPC in needs.values()]

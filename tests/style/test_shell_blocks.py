@@ -110,7 +110,7 @@ _REASONS = {
         "docs/guides/scripts.md": ("echo reporting ||", "/raw/once/"),
     },
     "tests/examples/test_recipes.py runs it": {
-        "docs/guides/scripts.md": ("site.pem", "--data-raw", "listing=", "mktemp"),
+        "docs/guides/scripts.md": ("site.pem", "--data-raw", "$v2_body", "mktemp"),
     },
     "tests/examples/test_leader_election.py runs it": {
         "docs/guides/election.md": ("/elections/scheduler",),

@@ -1,6 +1,5 @@
 """A GET or HEAD that is served from this member's tree, without a log entry."""
 
-from etcdpy.base.error_texts import KEY_NOT_FOUND
 from etcdpy.base.errors import EtcdError
 from etcdpy.http.exchange import Exchange
 from etcdpy.server.v2 import raw
@@ -51,11 +50,7 @@ class Reads:
             if plan.is_raw:
                 raw.check_kind(plan, node, tree.index)
         except EtcdError as error:
-            if plan.is_raw and plan.is_recursive and error.code == KEY_NOT_FOUND:
-                # A missing directory is listed as an empty one.
-                self._responses.respond_raw(200, b"", None, exchange, method)
-            else:
-                self._responses.fail(error, exchange, method)
+            self._responses.fail(error, exchange, method)
             return
         if node.is_dir:
             body = self._listings.render_or_send(plan, exchange, method, now_ns)

@@ -35,6 +35,7 @@ from tests.integration.permissions import (
     ROUTES,
     RPCS,
     Needs,
+    body_for,
 )
 
 pytestmark = [
@@ -61,7 +62,7 @@ def test_every_route_and_rpc_is_declared():
 
 def is_route_served(url, headers, method, target):
     headers = {**headers, "Content-Type": FORM, CONSOLE_HEADER: "1"}
-    body = "value=1" if method in ("PUT", "POST") else None
+    body = body_for(target) if method in ("PUT", "POST") else None
     if target == "/config/local/log":
         body = json.dumps({"Level": "INFO"})
     with Connection(url, deadline_s=WAIT_S) as connection:

@@ -55,6 +55,7 @@ from tests.integration.permissions import (
     RPCS,
     V2_VARIANTS,
     Needs,
+    body_for,
 )
 from tests.server.proxy.grpc.proxied import Proxied, run
 
@@ -127,7 +128,7 @@ def read_state(setup):
 def routes(setup, port, form, rows=None):
     def send(method, target, needs, headers):
         body = (
-            BODIES.get(target.removeprefix(CONSOLE), b"value=1")
+            BODIES.get(target.removeprefix(CONSOLE), body_for(target).encode())
             if method in ("PUT", "POST")
             else b""
         )

@@ -93,9 +93,11 @@ class Model:
         node = self.nodes.get(path)
         if self.is_below_file(path):
             return 104
+        if node is None:
+            return 100
         if not is_listing:
-            return 100 if node is None else 102 if node.value is None else node.value
-        if node is not None and node.value is not None:
+            return 102 if node.value is None else node.value
+        if node.value is not None:
             return 104
         return b"".join(
             _escape("/".join(one[len(path) :]).encode(), b"=") + b"=" + _escape(node.value) + b"\n"

@@ -75,13 +75,14 @@ def test_only_a_visible_change_below_the_path_ends_the_wait(server, ask):
 def test_a_deletion_and_a_creation_end_the_wait(server, ask):
     key, directory = (begin_wait(server, f"/v2/raw/{path}?after=4") for path in ("d/a", "d/"))
     ask("DELETE", "/v2/keys/d?recursive=true")
-    missing = finish(key)
-    assert (*error_of(missing), missing.index) == (404, 100, 5)
-    assert finish(directory).body == b""
+    for missing in map(finish, (key, directory)):
+        assert (*error_of(missing), missing.index) == (404, 100, 5)
     assert ask("GET", "/v2/raw/d/a?after=4").status == 404
-    key = begin_wait(server, "/v2/raw/d/a?after=5")
+    assert ask("GET", "/v2/raw/d/?after=4").status == 404
+    key, directory = (begin_wait(server, f"/v2/raw/{path}?after=5") for path in ("d/a", "d/"))
     ask("PUT", "/v2/raw/d/a", "again")
     assert finish(key).body == b"again"
+    assert finish(directory).body == b"a=again\n"
 
 
 def test_an_index_that_has_left_the_history_is_no_error(server, ask):

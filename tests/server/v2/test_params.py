@@ -15,7 +15,9 @@ def parse(query: bytes = b"", body: bytes | None = None, method: str = "PUT") ->
     request = Request(method, b"/v2/keys/a", query)
     if body is not None:
         request = Request(method, b"/v2/keys/a", query, FORM_TYPE, body)
-    return params.parse(request) if method in ("GET", "HEAD") else mistakes.parse_write(request)
+    if method in ("GET", "HEAD"):
+        return params.convert(method, params.read(request))
+    return mistakes.parse_write(request)
 
 
 def given_in(asked: Params) -> dict[str, object]:
@@ -155,13 +157,13 @@ def test_the_body_takes_precedence_and_later_values_are_ignored() -> None:
 def test_the_content_type_alone_decides_whether_the_body_is_read() -> None:
     for kind in (b"", b"text/plain", b"application/json", b"multipart/form-data; boundary=B"):
         request = Request("PUT", b"/v2/keys/a", b"value=", kind, b"value=x&ttl=%zz", b"cut")
-        assert given_in(params.parse(request)) == {}
+        assert given_in(params.convert("PUT", params.read(request))) == {}
 
 
 def test_errors_are_reported_in_the_order_type_body_query() -> None:
     def cause(kind: bytes, body: bytes, error: bytes) -> bytes:
         with pytest.raises(EtcdError) as caught:
-            params.parse(Request("PUT", b"/v2/keys/a", b"a;b", kind, body, error))
+            params.read(Request("PUT", b"/v2/keys/a", b"a;b", kind, body, error))
         return caught.value.cause
 
     assert cause(b"/", b"%zz", b"unexpected EOF") == b"mime: no media type"

@@ -149,7 +149,8 @@ def test_the_proxy_prefers_another_member_after_a_read_has_timed_out(server, hel
 def test_the_proxy_moves_a_write_that_a_full_member_has_refused(server, api):
     server.backend.refusal = server.backend.writes.refusal = "its disk is full"
     with ServerThread() as other, ProxyThread([url_of(server.port), url_of(other.port)]) as proxy:
-        assert ask(proxy.port, "POST", f"/v2/{api}/queue/", "value=1").status == 201
+        body = "1" if api == "raw" else "value=1"
+        assert ask(proxy.port, "POST", f"/v2/{api}/queue/", body).status == 201
         assert server.backend.monitor.traffic.failed[500, "POST"] == 1
         assert ask(server.port, "GET", "/v2/keys/queue?quorum=false").status == 404
         assert len(ask(other.port, "GET", "/v2/keys/queue").json()["node"]["nodes"]) == 1

@@ -97,9 +97,11 @@ def test_a_listing_has_a_line_for_each_visible_key(ask):
     assert ask("GET", "/v2/raw/c/").body == b"a=a\ndb/url=l\nz=z\n"
     assert ask("GET", "/v2/raw/c/_private/").body == b"key=y\n"
     assert ask("GET", "/v2/raw").body == b"c/a=a\nc/db/url=l\nc/z=z\nother=r\n"
-    for path in ("c/empty/", "missing/", "missing/below/"):
-        found = ask("GET", f"/v2/raw/{path}")
-        assert (found.status, found.body, found.index) == (200, b"", 10)
+    empty = ask("GET", "/v2/raw/c/empty/")
+    assert (empty.status, empty.body, empty.index) == (200, b"", 10)
+    for path in ("missing/", "missing/below/"):
+        missing = ask("GET", f"/v2/raw/{path}")
+        assert (*error_of(missing), missing.index) == (404, 100, 10)
     assert error_of(ask("GET", "/v2/raw/c")) == (403, 102)
     assert ask("GET", "/v2/raw/c").json()["cause"] == "/c: add a final slash to list it"
     assert error_of(ask("GET", "/v2/raw/other/")) == (400, 104)

@@ -107,6 +107,10 @@ class Follower:
         values = self._record.find_values(index)
         if not path.endswith("/"):
             return values.get(path)
+        changes = self._record.changes.values()
+        # The first write below a directory creates it, and no client removes one that is followed.
+        if not any(change.index <= index and change.key.startswith(path) for change in changes):
+            return None
         listed = sorted(key for key in values if key.startswith(path))
         return "".join(f"{key.removeprefix(path)}={values[key]}\n" for key in listed)
 

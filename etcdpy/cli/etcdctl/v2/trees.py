@@ -21,7 +21,6 @@ from etcdpy.cli.etcdctl.v2.batches import SIZE_MAX, Batches
 from etcdpy.cli.etcdctl.v2.client import Client
 from etcdpy.cli.etcdctl.v2.deep_keys import check_levels
 from etcdpy.cli.etcdctl.v2.invocation import Invocation
-from etcdpy.cli.etcdctl.v2.keys import has_empty_name
 from etcdpy.cli.etcdctl.v2.tree_changes import (
     LOSSY,
     Listing,
@@ -206,7 +205,8 @@ def _read_file(invocation: Invocation, name: str) -> _Contents:
                 "--dest-prefix needs a file with a `prefix` field that every key starts with"
             )
         dest_prefix = invocation.options.text("dest-prefix")
-        if invocation.options.given.get("prune") and has_empty_name(dest_prefix):
+        has_empty_name = "//" in dest_prefix or dest_prefix.endswith("/")  # as in `/a/$unset`
+        if invocation.options.given.get("prune") and has_empty_name:
             raise ArgumentsError(
                 f"a name in --dest-prefix {EMPTY}; with --prune, write it without a doubled or"
                 ' final slash, or as "/." for the root'
