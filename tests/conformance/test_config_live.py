@@ -16,7 +16,7 @@ import pytest
 from etcdpy.cli import main
 from etcdpy.cli.serve import member_process
 from etcdpy.server.settings.config import FIELDS, Config
-from etcdpy.server.settings.definitions import LIMITS, declared_settings
+from etcdpy.server.settings.definitions import declared_settings
 from etcdpy.server.settings.flags.discovery import DiscoverySettings
 from etcdpy.server.settings.flags.ignored import NO_EFFECT_FLAGS
 from etcdpy.server.settings.sources import IGNORED_FLAGS
@@ -39,27 +39,7 @@ from tests.server.settings.etcd_files import ETCD_SAMPLE
 
 SPEC = ROOT / "tests/conformance/spec" / "v2" / "config.md"
 #: Flags that only etcdpy has.
-OWN = {
-    "audit-log-max-backups",
-    "audit-log-max-bytes",
-    "audit-log-rejection-rate",
-    "auto-disarm-nospace",
-    "auto-repair",
-    "extend-ttls-after-outage",
-    "backup-allow-unencrypted",
-    "backup-retention",
-    "client-cert-allowed-cn",
-    "cluster-size",
-    "discovery-service",
-    "enable-console",
-    "console-keep-cors",
-    "console-read-only",
-    "join",
-    "max-feature-level",
-    "peer-websocket",
-    "proxy-coalesce",
-    "value-cache-bytes",
-}
+OWN = {field.flag for field in FIELDS if field.is_own}
 #: Flags added in etcd 3.6, which is not available for comparison.
 FROM_3_6 = {
     "experimental-warning-unary-request-duration",
@@ -81,6 +61,8 @@ NEWER = {
     "socket-reuse-address",
     "socket-reuse-port",
 }
+#: Flags of other releases of etcd that the help of 3.5 may not list.
+UNLISTED = {"debug", "log-format", "log-package-levels"}
 #: Flags of etcd 2.3 that 3.4 does not know either.
 OLD = {
     "addr",
@@ -126,6 +108,17 @@ def test_every_flag_of_etcd_is_supported_or_listed_as_ignored(tmp_path: Path) ->
     assert theirs - SUPPORTED - set(NO_EFFECT_FLAGS) - set(IGNORED_FLAGS) == set()
 
 
+def test_a_setting_is_marked_as_our_own_unless_etcd_has_it(tmp_path: Path) -> None:
+    """Beside a configuration file, a member ignores only etcd's settings without an error."""
+    if lacks(Trait.NEW_FLAGS):
+        pytest.skip("the help of etcd 3.4 leaves out many of its flags")
+    _, out, _ = run(Kind.ETCD, tmp_path, ["--help"])
+    theirs = set(re.findall(r"^ +--([a-z0-9-]+)", out, re.MULTILINE))
+    assert OWN & theirs == set()
+    unlisted = {field.flag for field in FIELDS} - OWN - theirs - FROM_3_6 - NEWER
+    assert unlisted <= UNLISTED, "add is_own=True to the setting"
+
+
 def test_etcds_defaults_are_accepted_and_equal_ours(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -169,8 +162,7 @@ def test_every_flag_in_the_specification_is_accounted_for() -> None:
 def invalid_command_lines() -> list[list[str]]:
     """Return command lines that each have one invalid flag value."""
     texts = {"list", "text", "list of hosts"}
-    settings = [field for field in FIELDS if field.section != LIMITS]  # etcd's
-    kinds = {setting.flag: setting.value_type.name for setting in settings}
+    kinds = {setting.flag: setting.value_type.name for setting in FIELDS}
     unknown = OWN | FROM_3_6 | (NEWER if lacks(Trait.NEW_FLAGS) else {"debug"})
     lines = [
         [f"--{flag}=\tx"]

@@ -6,15 +6,12 @@ original text, so `name: 010` yields the name "010" and not the number 8.
 Source: spec/v2/config.md section 3.
 """
 
-import logging
 import re
 from typing import Any
 
 import yaml
 
 from etcdpy.server.settings.yaml_encoding import INVALID_YAML, WRONG_TYPE, ConfigFileError
-
-log = logging.getLogger("etcdpy.etcdmain")
 
 FLOAT = r"[-+]?(?:\.[0-9]+|[0-9]+(?:\.[0-9]*)?)(?:[eE][-+]?[0-9]+)?"
 #: A key whose colon is not followed by a space, so that YAML reads key and value as one word.
@@ -86,18 +83,19 @@ def json_type(node: yaml.Node) -> str:
     return _JSON_TYPES.get(tag_of(node), "string")
 
 
-def parse(text: str) -> yaml.MappingNode | None:
-    """Return the first YAML document with its merge keys resolved, or None if it is empty.
+def parse(text: str) -> list[yaml.MappingNode | None]:
+    """Return the YAML documents with their merge keys resolved. An empty one is None.
 
     Raises: ConfigFileError, with the line that libyaml reports.
     """
     loader = _Loader(text)
+    roots = []
     try:
-        root = loader.get_node() if loader.check_node() else None
-        for node in _maps(root):
-            loader.flatten_mapping(node)
-        if loader.check_node():
-            log.warning("ignoring the second YAML document (after `---`) in the configuration file")
+        while loader.check_node():
+            root = loader.get_node()
+            for node in _maps(root):
+                loader.flatten_mapping(node)
+            roots.append(root)
     except yaml.MarkedYAMLError as error:
         raise _explain(error, text) from None
     except yaml.reader.ReaderError as error:
@@ -106,7 +104,12 @@ def parse(text: str) -> yaml.MappingNode | None:
         raise ConfigFileError(line, _CAUSES.get(reason, reason), INVALID_YAML + reason) from None
     finally:
         loader.dispose()
-    if root is None or tag_of(root) == "null":
+    return [_as_map(root) for root in roots]
+
+
+def _as_map(root: yaml.Node) -> yaml.MappingNode | None:
+    """Return a document's map, or None if it is empty. Raises: ConfigFileError."""
+    if tag_of(root) == "null":
         return None
     if not isinstance(root, yaml.MappingNode):
         cause = _CAUSES["could not find expected ':'"]
@@ -115,7 +118,7 @@ def parse(text: str) -> yaml.MappingNode | None:
     return root
 
 
-def _maps(root: yaml.Node | None) -> list[yaml.MappingNode]:
+def _maps(root: yaml.Node) -> list[yaml.MappingNode]:
     """Return the top-level map and the maps directly inside it."""
     if not isinstance(root, yaml.MappingNode):
         return []

@@ -16,6 +16,8 @@ import pytest
 import etcdpy
 from etcdpy.cli.init import templates
 from etcdpy.cli.init.service import PROFILE
+from etcdpy.server.settings.definitions import flag_to_env
+from etcdpy.server.settings.typos import FORMER_NAMES
 from tests.cli.init.commands import ISOLATED, init
 from tests.harness.patient_etcdctl import PATIENT_VARIABLES
 from tests.harness.releases import PREVIOUS, unpack_release
@@ -108,34 +110,56 @@ def test_the_user_of_the_manual_can_run_the_election_and_the_lock_of_the_curl_gu
     assert index.sub("", Path("printed").read_text()) == index.sub("", expected)
 
 
-def test_the_upgrade_guides_first_block_names_what_the_previous_release_needs():
+def check_previous_release(script):
+    """Run `script` with the last release, and return what the upgrade guide's `check`s print."""
     block = get_block("docs/guides/upgrade.md", "TO DO").text
     block = block.replace(" 10.0.1.11 10.0.1.12", "").replace("10.0.1.10", "127.0.0.1")
     block = block.replace("--check", "--check --accept=disk")  # the disk here may be nearly full
     output = shell(f"""
         export PYTHONPATH={unpack_release(PREVIOUS)}
         etcdpy init prod 127.0.0.1 >&2
-        etcdpy run prod/127.0.0.1 &
-        curl -K prod/root.curl -fs --retry 200 --retry-delay 1 --retry-all-errors \\
-            https://127.0.0.1:2379/readyz
         sed "s|/etc/etcdpy|$PWD/prod/127.0.0.1|g" prod/127.0.0.1/etcdpy.sh >profile.sh
         ssh() {{ cat >/dev/null; bash -c "${{2/\\/etc\\/profile.d\\/etcdpy.sh/./profile.sh}}"; }}
-        export -f ssh  # like the real one, it takes whatever input follows
-        . prod/root.sh
-        etcdctl user add app:secret
-        bash -e <<<{shlex.quote(block)}
-        gateway() {{ curl --cacert prod/ca.pem -s "https://127.0.0.1:2379/v3/auth/$1" "${{@:2}}"; }}
-        login=$(printf '{{"name":"root","password":"%s"}}' "$(cat prod/root-password)")
-        token=$(gateway authenticate -d "$login" | sed 's/.*"token":"//; s/"}}//')
-        gateway user/add -H "Authorization: $token" -d '{{"name":"no one","password":""}}'
-        echo outdated >prod/127.0.0.1/root-password
-        bash -e <<<{shlex.quote(block)}
+        systemctl() {{ echo "$MAIN_PID"; }}
+        export -f ssh systemctl  # like the real ssh, this one takes whatever input follows
+        check() {{ bash -e <<<{shlex.quote(block)}; }}
+        {script}
     """)
-    healthy, needy, _ = output.split("checked\n")
+    return output.split("checked\n")[:-1]
+
+
+def test_the_upgrade_guides_first_block_names_what_the_previous_release_needs():
+    healthy, needy = check_previous_release("""
+        etcdpy run prod/127.0.0.1 &
+        export MAIN_PID=$!
+        curl -K prod/root.curl -fs --retry 200 --retry-delay 1 --retry-all-errors \\
+            https://127.0.0.1:2379/readyz
+        check
+        echo outdated >prod/127.0.0.1/root-password
+        check
+    """)
     assert "needs no attention" in healthy
     assert "TO DO" not in healthy
     assert "TO DO: update root's password file on 127.0.0.1\n" in needy
-    assert re.findall("TO DO: give (.*) a password", needy) == ["no one"]
+
+
+@pytest.mark.slow
+def test_the_upgrade_guides_first_block_names_each_source_of_ignored_settings():
+    """The previous release starts with these. Only the names are printed, and no value."""
+    Path("etcd.yml").write_text("name: a\n---\nroot-password-file: secret\n")
+    variables = [flag_to_env(name) for name in (*FORMER_NAMES, "config-file")]
+    running, stopped = check_previous_release(f"""
+        etcdctl() {{ :; }}; export -f etcdctl
+        {" ".join(f"{name}=etcd.yml" for name in variables)} ETCD_BACKUP_URL=secret \\
+            etcdpy --config=etcd.yml --config-file etcd.yml &
+        export MAIN_PID=$!
+        curl -fs --retry 200 --retry-delay 1 --retry-all-errors http://127.0.0.1:2379/readyz
+        check
+        MAIN_PID=0 check
+    """)
+    named = re.findall(r"TO DO: review (.*) on 127\.0\.0\.1", running)
+    assert sorted(named) == sorted([*variables, "--config", "--config-file"])
+    assert "TO DO: review the settings on 127.0.0.1" in stopped
 
 
 @pytest.mark.slow

@@ -150,7 +150,6 @@ OLD = {
     "peers": "use --initial-cluster",
     "peer-addr": "use --initial-advertise-peer-urls",
     "peer-bind-addr": "use --listen-peer-urls",
-    "ca-file": "use --trusted-ca-file with --client-cert-auth",
     "experimental-v3demo": "leave it out",
 }
 

@@ -2,9 +2,7 @@
 value would change that setting.
 """
 
-import json
 import os
-import random
 import subprocess
 import sys
 from pathlib import Path
@@ -14,13 +12,14 @@ import pytest
 from etcdpy.base.errors import ConfigError
 from etcdpy.cli.init import shared_settings
 from etcdpy.cli.serve.remedies import find_remedy
-from etcdpy.server.settings import sources, typos, yaml_file
+from etcdpy.server.settings import ignored_settings, sources, typos, yaml_file
 from etcdpy.server.settings.config import FIELDS
 from etcdpy.server.settings.definitions import flag_to_env
 from etcdpy.server.settings.flags.ignored import REMOVED_FLAGS
 from etcdpy.server.settings.renamed import NEW_NAMES
 from tests.harness.deadlines import DEADLINE_S
 from tests.harness.process import Kind, Member
+from tests.server.settings.mistakes import VALUES, as_yaml, changing_value, misspell
 from tests.server.settings.reading import from_file, from_flags
 
 _FIELD_NAMES = {row.name for row in FIELDS}
@@ -28,19 +27,6 @@ SETTINGS = [
     row
     for row in (*FIELDS, *NEW_NAMES.values(), typos.PASSWORD, typos.CONFIG_FILE)
     if row.name in _FIELD_NAMES
-]
-#: Each setting takes one of these, and changes with it.
-VALUES = [
-    "true",
-    "false",
-    "7",
-    "7s",
-    "3.5.7",
-    "http://10.0.0.1:7",
-    "existing",
-    "exit",
-    "on",
-    "AllAlpha=true",
 ]
 #: A script may keep a client's certificate in a variable like these, so those only get a warning.
 LIKE_CLIENT_FILES = ("cert-file", "key-file", "client-cert-file", "client-key-file")
@@ -53,36 +39,7 @@ def _in_empty_directory(tmp_path, monkeypatch):
 
 def check(*flags: str, **environ: str) -> None:
     values = sources.add_root_password(from_flags(*flags, **environ), environ)
-    sources.check_misspelt(environ, values)
-
-
-def changing_value(row):
-    for text in VALUES:
-        try:
-            if row.parse(text) != row.default:
-                return text
-        except ValueError:
-            continue
-    raise AssertionError(f"add a value of {row.flag} to VALUES")
-
-
-def misspell(name):
-    """Return the name with a letter missing, doubled, wrong or swapped, and without hyphens."""
-    source = random.Random(name)
-    places = [at for at in range(len(name) - 1) if name[at : at + 2].isalpha()]
-    at = source.choice([at for at in places if name[at] != name[at + 1]])
-    before, letter, following, after = name[:at], name[at], name[at + 1], name[at + 2 :]
-    middles = (following, letter * 2 + following, "q" + following, following + letter)
-    spellings = {before + middle + after for middle in middles} | {name.replace("-", "")}
-    unknown = sorted(spellings - {name, *sources.VALUE_TYPES})
-    # `discovery-ccert` could stand for two settings.
-    return [spelling for spelling in unknown if len(typos.find_meant(spelling)) <= 1]
-
-
-def as_yaml(key, value):
-    for name in reversed(key.split(".")):
-        value = {name: value}
-    return json.dumps(value)
+    ignored_settings.check(ignored_settings.find_in_variables(environ, "", values), values)
 
 
 def error_of(function, *arguments, **keywords):
@@ -157,11 +114,6 @@ def test_a_password_in_the_file_stops_the_start_unless_its_variable_is_set(tmp_p
     error = error_of(from_file, tmp_path, "root-password: hunter2")
     assert "hunter2" not in error
     assert yaml_file.values_of_file("etcd.yml", has_password=True) == {}
-
-
-def test_beside_a_file_only_the_variable_of_a_protection_counts():
-    sources.check_misspelt({"ETCD_DATADIR": "a", "ETCD_CONFIG_FLIE": "a"}, {}, has_file=True)
-    assert error_of(sources.check_misspelt, {"ETCD_ROOT_PASWORD": "a"}, {}, has_file=True)
 
 
 def test_the_remedy_for_a_data_directory_does_not_lead_to_an_empty_one(tmp_path):

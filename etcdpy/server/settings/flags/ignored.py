@@ -102,19 +102,17 @@ def warn_no_effect(name: str, flag: str) -> None:
 
 
 #: Flags of etcd 2 and 0.4 that etcd 3 removed, with their replacements (empty if there is none).
+#: A replacement takes other values. A flag that was only renamed is its setting's `former_flag`.
 REMOVED_FLAGS: dict[str, str] = {
     "addr": "--advertise-client-urls",
     "bind-addr": "--listen-client-urls",
-    "ca-file": "--trusted-ca-file with --client-cert-auth",
     "cpuprofile": "",
-    "experimental-auto-compaction-retention": "--auto-compaction-retention",
     "experimental-gRPC-addr": "--listen-client-urls",
     "experimental-v3demo": "",
     "http-read-timeout": "",
     "http-write-timeout": "",
     "peer-addr": "--initial-advertise-peer-urls",
     "peer-bind-addr": "--listen-peer-urls",
-    "peer-ca-file": "--peer-trusted-ca-file with --peer-client-cert-auth",
     "peers": "--initial-cluster",
     "peers-file": "--initial-cluster",
 }

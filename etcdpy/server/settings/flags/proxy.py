@@ -46,4 +46,5 @@ class ProxySettings(Section, title=PROXY):
         False,
         "Make the v2 proxy combine watches of the same key by the same user into one watch on a"
         " member.",
+        is_own=True,
     )
