@@ -49,6 +49,11 @@ class V3Users:
         user = self.users.by_name.get(name)
         return user is not None and ROOT in user.roles
 
+    def find_hash(self, name: bytes) -> bytes:
+        """Return a user's password hash, or b"" if there is no such user or it has no password."""
+        user = self.users.by_name.get(name)
+        return b"" if user is None else user.hashed
+
     async def is_root_caller(self, caller: Caller) -> bool:
         """Return whether a caller has the root role.
 
@@ -93,7 +98,7 @@ class V3Users:
     async def _is_root_password(
         self, name: bytes, password: bytes, requester: Requester | None
     ) -> bool:
-        hashed = self._find_hash(name)
+        hashed = self.find_hash(name)
         digest = self._digest_of(name, password)
         if self._verified.get(name) == digest and self.is_root(name):
             return True
@@ -103,13 +108,13 @@ class V3Users:
         self.secrets.check(hashed, text, matches, name, requester)
         # Shielded because the check sets its result even if the client has left.
         is_valid = await asyncio.shield(matches)
-        if not (is_valid and hashed == self._find_hash(name) and self.is_root(name)):
+        if not (is_valid and hashed == self.find_hash(name) and self.is_root(name)):
             return False
         self._remember(name, digest)
         return True
 
     def _digest_of(self, name: bytes, password: bytes) -> bytes:
-        return self._digest(b"%b:%b" % (self._digest(self._find_hash(name)), password))
+        return self._digest(b"%b:%b" % (self._digest(self.find_hash(name)), password))
 
     def _remember(self, name: bytes, digest: bytes) -> None:
         """Cache a correct password, and forget those of former root users."""
@@ -119,10 +124,6 @@ class V3Users:
             if self.is_root(known)
         }
         self._verified[name] = digest
-
-    def _find_hash(self, name: bytes) -> bytes:
-        user = self.users.by_name.get(name)
-        return b"" if user is None else user.hashed
 
 
 def token_of(caller: Caller) -> bytes:

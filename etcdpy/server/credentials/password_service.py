@@ -24,8 +24,8 @@ class Waiter(Protocol):
 class PasswordChecks(Protocol):
     """Hashes and checks passwords outside the event loop; see `PasswordService`."""
 
-    def hash(self, password: str, waiter: Waiter, /) -> None:
-        """Hash a new password, and pass the hash to `waiter` as a string."""
+    def hash(self, password: str, current: bytes, waiter: Waiter, /) -> None:
+        """Pass `waiter` the result of `Passwords.hash`."""
 
     def check(
         self,
@@ -49,9 +49,9 @@ class PasswordService:
         self.passwords = Passwords(cost)
         self._tasks: set[asyncio.Task[None]] = set()
 
-    def hash(self, password: str, waiter: Waiter) -> None:
-        """Hash a new password and pass the hash to `waiter` as a string."""
-        self._start(self.passwords.hash(password), waiter)
+    def hash(self, password: str, current: bytes, waiter: Waiter) -> None:
+        """Hash a new password and pass the result of `Passwords.hash` to `waiter`."""
+        self._start(self.passwords.hash(password, current.decode(errors="replace")), waiter)
 
     def check(
         self, hashed: bytes, password: str, waiter: Waiter, name: bytes, requester: Requester | None

@@ -10,6 +10,7 @@ Source: spec/v2/auth.md section 2.
 import asyncio
 import secrets
 from collections.abc import Callable, Hashable
+from contextlib import suppress
 from functools import cached_property, partial
 from hashlib import blake2b
 from itertools import chain
@@ -28,6 +29,8 @@ from etcdpy.http.usage.clients import ADDRESS, make_client
 #: etcd's bcrypt cost and prefix, so that etcd can verify our hashes.
 COST = 10
 _PREFIX = b"2a"
+#: Where a hash or a salt has its cost, as in `$2a$10$`.
+_COST_DIGITS = slice(4, 6)
 
 #: bcrypt uses only this many bytes. Its Python library rejects longer input, while etcd truncates
 #: it.
@@ -94,13 +97,16 @@ class Passwords:
         """Only half of the CPUs, so that a flood of wrong passwords cannot starve other work."""
         return max(1, usable_count() // 2)
 
-    async def hash(self, password: str) -> str:
+    async def hash(self, password: str, current: str = "") -> str:
         """Return the hash of a new password.
+
+        That is the user's `current` hash if it has this password and at least the configured cost,
+        because open watches take any other hash for a change of the password.
 
         Raises: EtcdError (RAFT_INTERNAL) if the queue is full.
         """
         secret = password.encode("utf-8", "surrogateescape")[:PASSWORD_BYTES_MAX]
-        job = _Job(partial(_hash, secret, self._cost), object())
+        job = _Job(partial(_hash, secret, self._cost, current), object())
         hashed: bytes = await self._queue(job, b"", None)
         return hashed.decode()
 
@@ -185,7 +191,7 @@ class Passwords:
 
 def hash_now(password: str) -> bytes:
     """Return the hash of a short password. This blocks, so it is only for offline commands."""
-    return _hash(password.encode(), COST)
+    return _hash(password.encode(), COST, current="")
 
 
 def is_hash_of_nothing(hashed: str) -> bool:
@@ -193,8 +199,13 @@ def is_hash_of_nothing(hashed: str) -> bool:
     return _matches(b"", hashed)
 
 
-def _hash(secret: bytes, cost: int) -> bytes:
-    return bcrypt.hashpw(secret, bcrypt.gensalt(cost, _PREFIX))
+def _hash(secret: bytes, cost: int, current: str) -> bytes:
+    salt = bcrypt.gensalt(cost, _PREFIX)
+    is_strong_enough = current[_COST_DIGITS] >= salt.decode()[_COST_DIGITS]
+    with suppress(ValueError):  # `current` is not a bcrypt hash
+        if is_strong_enough and bcrypt.checkpw(secret, current.encode()):
+            return current.encode()
+    return bcrypt.hashpw(secret, salt)
 
 
 def _matches(secret: bytes, hashed: str) -> bool:

@@ -1,4 +1,4 @@
-"""A watch ends when its client loses the permission, and only then.
+"""A watch ends when its client loses the permission or its password changes, and only then.
 
 Each test writes `SECRET` after the change, and reads the watch to its end or to that value.
 """
@@ -8,22 +8,25 @@ import os
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
+from urllib.request import urlopen
 
 import etcd
 import pytest
 from websockets.sync.client import connect
 
-from etcdpy import Client
+from etcdpy import Client, Error
 from etcdpy.exceptions import PermissionDeniedError
 from etcdpy.pb import election_pb2
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.harness.auth_requests import basic, http
 from tests.harness.blocking_client import BlockingClient
+from tests.harness.certificates import Authority, client_context
 from tests.harness.cluster import Cluster
 from tests.harness.commands import ETCDCTL
 from tests.harness.deadlines import DEADLINE_S
 from tests.harness.links import Cut, isolation
 from tests.harness.metrics import raft_metric
+from tests.harness.ports import free_port
 from tests.harness.process import Kind, wait_until
 from tests.harness.proxy import GrpcProxy, Proxy
 from tests.harness.raw_http import Wire, read_all
@@ -36,6 +39,7 @@ ANN = basic("ann:pw")
 BOB = basic("bob:pw")
 V2_DENIED = b'"errorCode":110'
 DENIED = "etcdserver: permission denied"
+INVALID_TOKEN = "etcdserver: invalid auth token"
 ANONYMOUS = "etcdserver: user name is empty"
 WATCH = "/etcdserverpb.Watch/Watch"
 V2_WATCHES = "etcd_debugging_store_watchers"
@@ -101,6 +105,10 @@ class Site:
     def revoke_ann(self):
         self.v2("PUT", "users/ann", {"user": "ann", "revoke": ["ann"]})
         self.root.auth.revoke_role("ann", "ann")
+
+    def set_anns_password(self, password="new"):
+        self.v2("PUT", "users/ann", {"user": "ann", "password": password})
+        self.root.auth.change_password("ann", password)
 
     def wait_for_watches(self, metric, count):
         def has_count():
@@ -205,7 +213,6 @@ V2_REVOCATIONS = {
 def test_a_revocation_ends_the_v2_watches_of_its_user(site, change):
     wires = [site.watch_v2(ANN, form) for form in V2_FORMS]
     other = site.watch_v2(BOB)
-    site.v2("PUT", "users/ann", {"user": "ann", "password": "new"})
     site.v2(*change)
     site.write()
     for wire in wires:
@@ -267,14 +274,15 @@ def test_a_guest_watches_for_as_long_as_its_role_allows(site):
     assert_v2_denied(wire)
 
 
-def test_a_watch_outlasts_its_password_its_token_and_other_changes(site):
+def test_a_watch_outlasts_the_same_password_its_token_and_other_changes(site):
     wire = site.watch_v2(ANN)
     stream = site.watch_v3("ann")
     auth = site.root.auth
-    site.v2("PUT", "users/ann", {"user": "ann", "password": "new"})
+    site.set_anns_password("pw")  # which invalidates the token
+    site.v2("PUT", "users/bob", {"user": "bob", "password": "new"})
     site.v2("PUT", "roles/ann", {"role": "ann", "revoke": {"kv": {"read": ["/b*"]}}})
     site.v2("DELETE", "users/bob")
-    auth.change_password("ann", "new")  # which invalidates the token
+    auth.change_password("bob", "new")
     auth.revoke_permission("ann", "/b", prefix=True)
     auth.delete_user("bob")
     site.write()
@@ -304,8 +312,8 @@ def test_the_root_of_the_only_protected_api_watches_both_while_it_is_root(open_s
     site.enable(api)
     wires = [site.watch_v2(login) for login in (ANN, site.token("ann"))]
     stream = site.watch_v3("ann")
-    site.v2("PUT", "users/ann", {"user": "ann", "password": "new", "revoke": ["ann"]})
-    site.root.auth.change_password("ann", "new")
+    site.v2("PUT", "users/ann", {"user": "ann", "revoke": ["ann"]})
+    site.set_anns_password("pw")
     site.root.auth.revoke_role("ann", "ann")
     site.write("public")
     for wire in wires:
@@ -347,7 +355,10 @@ def test_a_read_that_waits_is_rejected_without_a_change_of_its_key(site):
         assert wire.read_head().status == 401
 
 
-def test_the_gateway_and_an_observer_get_the_error(site):
+@pytest.mark.parametrize(
+    ("change", "text"), [(Site.revoke_ann, DENIED), (Site.set_anns_password, INVALID_TOKEN)]
+)
+def test_the_gateway_and_an_observer_get_the_error(site, change, text):
     site.root.put("/a/leader", "public")
     observer = site.open("/v3electionpb.Election/Observe", "ann")
     observer.send(election_pb2.LeaderRequest(name=b"/a").SerializeToString(), is_last=True)
@@ -362,13 +373,13 @@ def test_the_gateway_and_an_observer_get_the_error(site):
     socket.send(create)
     assert "created" in socket.recv(DEADLINE_S)
     site.wait_for_watches(V3_WATCHES, 3)
-    site.revoke_ann()
+    change(site)
     site.write()
     site.root.put("/a/leader", SECRET)
-    assert_v3_denied(observer)
-    assert DENIED in socket.recv(DEADLINE_S)
+    assert_v3_denied(observer, text)
+    assert text in socket.recv(DEADLINE_S)
     _created, error = wire.read_body("POST", head).splitlines()
-    assert DENIED in json.loads(error)["error"]["message"]
+    assert text in json.loads(error)["error"]["message"]
 
 
 def test_the_grpc_proxy_gives_nobody_the_events_of_another_user(site, tmp_path):
@@ -439,6 +450,104 @@ def test_a_member_that_catches_up_passes_on_nothing_after_the_change(tmp_path, w
             member.wait_for_log("finished applying incoming snapshot")
 
 
+# Passwords
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("apis", [("v2",), ("v3",), ("v3", "v2")], ids="+".join)
+def test_a_new_password_ends_the_watches_of_the_old_one_on_every_path(open_site, tmp_path, apis):
+    site = open_site
+    for name in ("ann", "bob"):  # an API without authentication serves only the other's root users
+        site.v2("PUT", f"users/{name}", {"user": name, "grant": ["root"]})
+        site.root.auth.grant_role(name, "root")
+    site.enable(*apis)
+    member = site.member
+    proxies = (
+        Proxy(Kind.ETCDPY, tmp_path / "plain", [member]),
+        Proxy(Kind.ETCDPY, tmp_path / "coalescing", [member], "--proxy-coalesce"),
+        GrpcProxy(Kind.ETCDPY, tmp_path / "grpc", [member]),
+    )
+    *v2_proxies, grpc_proxy = [site.stack.enter_context(proxy).start() for proxy in proxies]
+    v2_servers = (member, *v2_proxies)
+    v3_servers = (member, grpc_proxy)
+    wires = [site.watch_v2(ANN, form, server) for server in v2_servers for form in V2_FORMS]
+    if len(apis) == 1:
+        wires.append(site.watch_v2(site.token("ann")))
+    streams = [site.watch_v3("ann", server=server) for server in v3_servers]
+    other_wires = [site.watch_v2(BOB, server=server) for server in v2_servers]
+    other_streams = [site.watch_v3("bob", server=server) for server in v3_servers]
+    site.wait_for_watches(V3_WATCHES, 4)
+    site.set_anns_password()
+    site.write()
+    for wire in wires:
+        assert_v2_denied(wire)
+    for stream in streams:
+        assert_v3_denied(stream, INVALID_TOKEN if "v3" in apis else "v2")
+    for wire in other_wires:
+        assert_v2_open(wire)
+    for stream in other_streams:
+        assert_v3_open(stream)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("api", ["v2", "v3"])
+@pytest.mark.parametrize("tokens", ["simple", "jwt,priv-key={secret},sign-method=HS256"])
+def test_only_another_root_password_ends_roots_watches(launch_etcdpy, tmp_path, api, tokens):
+    secret = tmp_path / "secret"
+    secret.write_text("k" * 32)
+    (tmp_path / "password").write_text("pw")
+    flag = f"--root-password-file={tmp_path / 'password'}"
+    member = launch_etcdpy(f"--auth-token={tokens.format(secret=secret)}", flag).start()
+    with ExitStack() as stack:
+        site = Site(member, stack)
+
+        def set_password(password):
+            if api == "v2":
+                site.v2("PUT", "users/root", {"user": "root", "password": password})
+            else:
+                site.root.auth.change_password("root", password)
+
+        wire = site.watch_v2(ROOT)
+        stream = site.watch_v3("root")
+        set_password("pw")
+        site.write("public")
+        assert_v2_open(wire, "public")
+        assert_v3_open(stream, "public")
+        set_password("new")
+        assert_v2_denied(wire)
+        assert_v3_denied(stream, INVALID_TOKEN)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("apis", [("v2",), ("v3",), ("v3", "v2")], ids="+".join)
+def test_a_new_password_spares_a_login_by_certificate(launch_etcdpy, tmp_path, apis):
+    authority = Authority(tmp_path)
+    tls_port = free_port()
+    tls_url = f"https://127.0.0.1:{tls_port}"
+    member = launch_etcdpy(*authority.issue("server").flags())
+    member.options += (
+        f"--trusted-ca-file={authority.path}",
+        "--client-cert-auth",
+        f"--listen-client-urls={member.client_url},{tls_url}",
+    )
+    pair = authority.issue("ann", "ann")
+    with ExitStack() as stack:
+        site = set_up(member.start(), stack)
+        site.v2("PUT", "users/ann", {"user": "ann", "grant": ["root"]})
+        site.root.auth.grant_role("ann", "root")
+        site.enable(*apis)
+        ann = Client(tls_url, ca_file=authority.path, cert_file=pair.cert, key_file=pair.key)
+        watch = stack.enter_context(stack.enter_context(ann).watch("/a"))
+        url = f"{tls_url}/v2/keys/a?wait=true"
+        context = client_context(authority, pair)
+        poll = stack.enter_context(urlopen(url, timeout=DEADLINE_S, context=context))
+        site.set_anns_password()
+        site.write()
+        assert json.load(poll)["node"]["value"] == SECRET
+        assert next(iter(watch)).value == SECRET.encode()
+        assert "lost their access" not in member.log_text()
+
+
 # Real clients
 
 
@@ -447,6 +556,14 @@ def test_the_python_client_raises_the_error(site):
         site.revoke_ann()
         site.write()
         with pytest.raises(PermissionDeniedError):
+            watch.poll(DEADLINE_S)
+
+
+def test_the_python_client_raises_an_error_after_a_new_password(site):
+    with Client(site.member.client_url, user="ann", password="pw") as ann, ann.watch("/a") as watch:
+        site.set_anns_password()
+        site.write()
+        with pytest.raises(Error, match="invalid user ID or password"):
             watch.poll(DEADLINE_S)
 
 

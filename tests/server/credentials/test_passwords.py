@@ -37,6 +37,14 @@ def test_a_hash_has_etcds_format(monkeypatch: pytest.MonkeyPatch) -> None:
     assert bcrypt.checkpw(b"pw", hashed.encode())
 
 
+def test_the_same_password_keeps_its_hash_unless_the_cost_has_been_raised() -> None:
+    current = run(Passwords().hash("pw"))
+    assert run(Passwords().hash("pw", current)) == current
+    assert run(Passwords().hash("other", current)) != current
+    assert run(Passwords().hash("pw", ETCD_HASH)) == ETCD_HASH
+    assert run(Passwords(5).hash("pw", current)).startswith("$2a$05$")
+
+
 def test_a_hash_made_by_etcd_is_verified() -> None:
     assert run(Passwords().check(ETCD_HASH, b"pw")) is True
     assert run(Passwords().check(ETCD_HASH, b"pw2")) is False

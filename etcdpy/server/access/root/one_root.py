@@ -33,6 +33,15 @@ class OneRoot:
         self._accounts = accounts
         self._access = accounts.access
 
+    @property
+    def current_hash(self) -> str:
+        """The hash to keep if root gets the same password again.
+
+        The APIs can have two hashes of it. v2's watches survive another one, because they still
+        have the password to check.
+        """
+        return self._accounts.v3_hash or self._accounts.v2_hash
+
     async def set_v2_password(self, hashed: str, call: Call) -> None:
         """Make v2's half of a change. v3 must have authorized `call` just now, after a read index.
 

@@ -62,8 +62,8 @@ class PasswordFile:
             self._matches = {}
 
     async def hash(self) -> str:
-        """Return a new hash of the password. Raises: EtcdError."""
-        hashed = await self._passwords.hash(self.password)
+        """Return a hash of the password, which is v3's if that matches. Raises: EtcdError."""
+        hashed = await self._passwords.hash(self.password, self._accounts.v3_hash)
         self._matches[hashed] = True
         return hashed
 

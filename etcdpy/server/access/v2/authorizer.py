@@ -221,11 +221,6 @@ class Authorizer:
             return name.decode("utf-8", "surrogateescape")
         return caller.certificate_names[0] if caller.certificate_names else ""
 
-    def has_root_role(self, name: str) -> bool:
-        """Return whether a user of this name exists and has the root role."""
-        stored_user = self.store.find_user(name)
-        return stored_user is not None and stored_user.user.is_root
-
     def report_if_wrong(self, origin: Origin, header: bytes) -> None:
         """Report an Authorization header that has just failed its check.
 

@@ -1,9 +1,9 @@
 """Ends the v2 watches whose clients may no longer read their keys.
 
-A watch belongs to a user, not to a password or a token, so it outlasts both. `recheck` runs after
-each change of users and roles, before the next entry is applied. It only holds back the events of
-the watches in question. A task then ends those watches, or first checks their credentials if these
-were sent while nobody asked for them.
+A watch belongs to a user, so it outlasts a token. `recheck` runs after each change of users and
+roles, before the next entry is applied. It only holds back the events of the watches in question. A
+task then ends those watches. It first checks their credentials if these were sent while nobody
+asked for them, or if their user has got another password hash since.
 """
 
 import asyncio
@@ -55,14 +55,16 @@ class _Login(NamedTuple):
     rule: Rule  # `V2_ROLES` or `V3_ROOT`
     names: tuple[str, ...]
     is_user: bool  # otherwise the client is a guest unless its certificate names a user
+    hashed: str = ""  # the user's password hash when the credentials were checked
 
 
 class _Grants(NamedTuple):
-    """What a login may read. It differs whenever the login's permissions do."""
+    """What a login may read. It differs whenever the login's permissions or password do."""
 
     #: The store keeps one object for each content of a role, so these compare by identity.
     roles: list[RolePermissions]
     is_v3_root: bool = False
+    hashed: str = ""  # the user's present password hash
 
     def allow(self, watch: OpenWatch) -> bool:
         """Return whether the login may read the watch's key."""
@@ -149,12 +151,22 @@ class OpenWatches:
             name = self._access.v3.peek_name(caller)
         if not name:
             return None
-        return _Login(rule, (name.decode("utf-8", "surrogateescape"),), is_user=True)
+        login = _Login(rule, (name.decode("utf-8", "surrogateescape"),), is_user=True)
+        return login._replace(hashed=self._find_hash(login))
+
+    def _find_hash(self, login: _Login) -> str:
+        """Return the present password hash of a login that `is_user`, or "" if it has none."""
+        if login.rule is V3_ROOT:
+            name = login.names[0].encode("utf-8", "surrogateescape")
+            return self._access.v3.find_hash(name).decode(errors="replace")
+        user = self._access.v2.store.peek_user(login.names[0])
+        return "" if user is None else user.password
 
     def _get_grants(self, login: _Login) -> _Grants:
         grants = self._grants.get(login)
         if grants is None:
-            grants = self._grants[login] = self._read_grants(login)
+            hashed = self._find_hash(login) if login.is_user else ""
+            grants = self._grants[login] = self._read_grants(login)._replace(hashed=hashed)
         return grants
 
     def _read_grants(self, login: _Login) -> _Grants:
@@ -168,7 +180,7 @@ class OpenWatches:
         return _Grants([] if login.is_user else store.peek_permissions((GUEST,)))
 
     def _check(self, watch: OpenWatch, rule: Rule) -> None:
-        """Hold a watch unless its user is known and may read its key.
+        """Hold a watch unless its user is known, has the same password and may read its key.
 
         The apply loop waits while this runs for thousands of watches, so it must stay cheap.
         """
@@ -179,8 +191,11 @@ class OpenWatches:
                 self._hold(watch, None)
                 return
             login = self._logins[watch] = _Login(rule, caller.certificate_names, is_user=False)
-        if not self._get_grants(login).allow(watch):
+        grants = self._get_grants(login)
+        if not grants.allow(watch):
             self._hold(watch, self._denial)
+        elif grants.hashed != login.hashed:
+            self._hold(watch, None)
 
     # Held watches
 
