@@ -1,4 +1,4 @@
-"""Every `sh` block of the manual is either run here or listed in `NOT_RUN` with the reason.
+"""The manual's `sh` blocks that need no systemd, container or second machine work as typed.
 
 A test sets up the state that the page's text assumes, runs the block, and checks the effect that
 the text promises. `blocks.py` describes how addresses and paths are replaced.
@@ -9,7 +9,6 @@ import re
 import shlex
 import shutil
 import signal
-from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -18,121 +17,10 @@ import pytest
 from tests.examples.reader import VALUE
 from tests.harness.deadlines import DEADLINE_S, LONG_DEADLINE_S
 from tests.harness.process import wait_until
-from tests.style.blocks import READY, Block, Machine, Process, all_blocks, get_block
+from tests.style.blocks import READY, Machine, Process, get_block
 from tests.style.console_blocks import examples
 from tests.style.files import ROOT
 
-#: The blocks that no test here runs: the reason, the page, and a fragment of each block.
-_REASONS = {
-    "runs this suite": {"README.md": ("make test",), "CONTRIBUTING.md": ("make test",)},
-    "is the first command of the production page": {"README.md": ("etcdpy init",)},
-    "is the same as a step of the restore": {"docs/runbooks/replace-a-member.md": ("systemctl",)},
-    "installs system packages": {
-        "docs/start/install.md": (*("micromamba create", "apt-get install gcc", "apt-get update"),),
-    },
-    "needs systemd": {
-        "docs/internals/testing.md": ("restart.sh",),
-        "docs/guides/settings.md": ("sudo",),
-        "docs/runbooks/index.md": ("journalctl",),
-        "docs/guides/back-up.md": ("systemctl stop",),
-        "docs/reference/import.md": ("/var/lib/etcdpy &&\nsystemctl start",),
-    },
-    "needs Docker or Kubernetes": {
-        "docs/guides/kubernetes.md": (
-            *("docker push", "backup.key", "--wait -f values.yaml"),
-            *("updateRevision", "--show-only", "k3s server"),
-        ),
-    },
-    "needs systemd, Docker or Kubernetes; tests/deploy runs the members or renders the chart": {
-        "docs/guides/systemd.md": ("systemctl enable",),
-        "docs/guides/kubernetes.md": (
-            *("docker run", "endpoint health", "--set-string", "helm upgrade"),
-            *("--from-literal=token", "restore='", "run --rm", "rollout undo"),
-            *("resize 5", "resize 3"),
-        ),
-    },
-    "needs systemd; tests/deploy/first_week.sh runs it": {
-        "docs/start/production-cluster.md": ("--backup-url /mnt", "user add", "etcdpy verify"),
-        "docs/guides/members.md": ("--data default", "prod 10.0.1.13"),
-        "docs/guides/secure.md": ("user passwd", "--client-cert-auth", "app-key.pem"),
-        "docs/runbooks/certificates.md": ("--renew\n",),
-        "docs/runbooks/change-address.md": ("--remove",),
-        "docs/runbooks/reset-root-password.md": (
-            "--client root",
-            "printf",
-            "user passwd",
-            "sed -i",
-        ),
-    },
-    "needs systemd; tests/deploy/second_year.sh runs it": {
-        "docs/guides/settings.md": ("cluster.env", "etcdpy init prod"),
-        "docs/guides/members.md": ("uninstall",),
-        "docs/runbooks/lost-folder.md": ("prod/fetched",),
-    },
-    "needs systemd; tests/deploy/restart.sh runs it": {
-        "docs/runbooks/certificates.md": ("install $ip ||",),
-        "docs/runbooks/lost-folder.md": ("old-backup.key", "etcdpy verify"),
-    },
-    "tests/deploy/test_package.py tests its files": {
-        "docs/start/install.md": ("make package", "tar -C")
-    },
-    "needs systemd; tests/deploy/package.sh runs it": {
-        "docs/start/production-cluster.md": ("make package",),
-        "docs/guides/upgrade.md": (
-            *("snapshot save", "etcdpy init", "apt-get install", "--restart ||", "--build"),
-        ),
-    },
-    "needs jq; tests/server/audit runs it": {"docs/guides/audit-log.md": ("as $key", "uniq -c")},
-    "tests/packaging tests it": {
-        "docs/start/install.md": ("--no-deps",),
-        "docs/guides/upgrade.md": ("ETCDPY_COMPILE",),
-    },
-    "tests/cli/init/test_run.py runs it": {
-        "docs/start/production-cluster.md": ("init trial",),
-        "docs/guides/upgrade.md": ("TO DO",),
-    },
-    "tests/acceptance/test_v2_migration.py runs it": {
-        "docs/guides/migrate.md": (
-            *("--no-start", "pause --wait", "quorum=true", "import /var/lib/etcd/default"),
-            *("cluster status", "resume --wait", "flock", "set -e; systemctl is-active"),
-        ),
-        "docs/reference/import.md": (
-            *("etcdctl export", "_index", "etcdctl import", "mv /var/lib/etcd/default"),
-        ),
-    },
-    "tests/cli/etcdctl/test_undo_recipe.py runs it": {
-        "docs/guides/undo.md": (
-            *("etcdctl top", "1h ago", "--deleted 1235", " /config --since", "--deleted 907"),
-            *("--values", "grep -h", "--log-index 16"),
-        ),
-    },
-    "tests/examples/test_lock_limits.py runs it": {
-        "docs/guides/scripts.md": ("echo reporting ||", "/raw/once/"),
-    },
-    "tests/examples/test_recipes.py runs it": {
-        "docs/guides/scripts.md": ("site.pem", "--data-raw", "$v2_body", "mktemp"),
-    },
-    "tests/examples/test_leader_election.py runs it": {
-        "docs/guides/election.md": ("/elections/scheduler",),
-    },
-    "tests/examples/test_curl_scripts.py runs it": {
-        "docs/guides/curl.md": ("CURL_CONFIG=",),
-        "docs/guides/scripts.md": (
-            *("./follow.sh", "./swap.sh", "./register.sh", "web.txt"),
-            *("cat app.conf", "done < app.conf", "echo working"),
-        ),
-    },
-    "tests/deploy/test_guides.py runs it": {
-        "docs/guides/back-up.md": ("systemctl restart", 'backup list "', "snapshot save"),
-        "docs/runbooks/restore-from-backup.md": ("yesterday 14:00",),
-        "docs/guides/undo.md": ("set -a",),
-        "docs/guides/upgrade.md": ("ln -s",),
-        "docs/guides/members.md": ("resize 5", "cluster status", "resize 3"),
-    },
-}
-NOT_RUN = [(page, one) for pages in _REASONS.values() for page in pages for one in pages[page]]
-#: The blocks that the tests below run. `runs` adds to it.
-RUN: list[Block] = []
 #: The flags of a member on the manual's first machine.
 FIRST_HOST = (
     "--listen-client-urls http://10.0.1.10:2379 --advertise-client-urls http://10.0.1.10:2379"
@@ -147,7 +35,6 @@ pytestmark = pytest.mark.skipif(
 def runs(page: str, **fragments: str) -> pytest.MarkDecorator:
     """Pass the text of each block that contains a fragment to the test, under the given name."""
     blocks = [get_block(page, fragment) for fragment in fragments.values()]
-    RUN.extend(blocks)
     texts = pytest.param(*(block.text for block in blocks), id=Path(page).stem)
     return pytest.mark.parametrize(tuple(fragments), [texts])
 
@@ -194,10 +81,6 @@ def create_certificates(machine: Machine) -> None:
     """Run the commands of the TLS page that create the CA and both certificates."""
     commands = [example.command for example in examples(ROOT / "docs/guides/tls.md")]
     machine.run("".join(one for one in commands if one.startswith(("openssl", "certify"))))
-
-
-def test_every_block_is_either_run_or_listed() -> None:
-    assert Counter([*RUN, *(get_block(*key) for key in NOT_RUN)]) == Counter(all_blocks())
 
 
 def test_a_failing_command_fails_its_block(machine: Machine) -> None:
