@@ -7,7 +7,6 @@ from contextlib import closing
 from typing import Final, NamedTuple
 
 from etcdpy.base.http_defaults import BODY_BYTES_MAX
-from etcdpy.cli.common.flags import EMPTY
 from etcdpy.cli.etcdctl.commands.edit.changes import Change, ChangeCounts, list_changes
 from etcdpy.cli.etcdctl.commands.edit.document_parser import load_file
 from etcdpy.cli.etcdctl.commands.edit.export_writer import LEASE_ENDED, document
@@ -25,6 +24,7 @@ from etcdpy.cli.etcdctl.v2.tree_changes import (
     LOSSY,
     Listing,
     Nodes,
+    check_pruned_path,
     is_directory,
     is_in_locks,
     is_text,
@@ -205,12 +205,8 @@ def _read_file(invocation: Invocation, name: str) -> _Contents:
                 "--dest-prefix needs a file with a `prefix` field that every key starts with"
             )
         dest_prefix = invocation.options.text("dest-prefix")
-        has_empty_name = "//" in dest_prefix or dest_prefix.endswith("/")  # as in `/a/$unset`
-        if invocation.options.given.get("prune") and has_empty_name:
-            raise ArgumentsError(
-                f"a name in --dest-prefix {EMPTY}; with --prune, write it without a doubled or"
-                ' final slash, or as "/." for the root'
-            )
+        if invocation.options.given.get("prune"):
+            check_pruned_path(dest_prefix, "--dest-prefix")
         new = _path_of(dest_prefix)
         if is_directory(prefix):
             new += b"/"
