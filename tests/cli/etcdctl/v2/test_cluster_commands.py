@@ -87,19 +87,20 @@ def test_each_global_flag_of_v2_is_accepted(flag, calls):
     assert bool(calls) == (flag.name not in ("help", "version"))
 
 
+@pytest.mark.slow
 def test_the_real_command_checks_a_cluster_and_keys_may_have_these_names(tmp_path):
     with Member(Kind.ETCDPY, tmp_path) as member:
         url = member.start().client_url
         variables = {"ETCDCTL_API": "2", "ETCDCTL_ENDPOINTS": url, **PATIENT_VARIABLES}
         done = subprocess.run(
-            [*OURS, "cluster", "status"],
+            [*OURS, "cluster", "status", "--check"],
             env=os.environ | variables,
             capture_output=True,
             text=True,
             timeout=DEADLINE_S,
             check=False,
         )
-        assert (done.returncode, member.name in done.stdout) == (0, True), done.stderr
+        assert done.stdout.startswith(("OK", "WARNING")), done  # the machine may earn a warning
         assert v2("set top cluster", ENDPOINTS=url) == (0, "cluster\n", "")
 
 

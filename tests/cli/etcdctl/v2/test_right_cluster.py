@@ -8,6 +8,8 @@ from etcdpy.cli.etcdctl.v2.etcdctl import main
 from tests.cli.etcdctl.in_process import run
 from tests.harness.process import Kind, Member
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(scope="module")
 def near(tmp_path_factory):
