@@ -6,7 +6,7 @@ from tests.examples.reader import MARKS, URLS, Reader, machine, reader
 
 __all__ = ["machine", "reader"]  # fixtures
 
-pytestmark = [pytest.mark.slow, MARKS]
+pytestmark = [pytest.mark.slow, *MARKS]
 
 #: The error code of each command.
 REJECTED = {

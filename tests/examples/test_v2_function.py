@@ -6,7 +6,7 @@ from tests.examples.reader import MARKS, Reader, machine, reader
 
 __all__ = ["machine", "reader"]  # fixtures
 
-pytestmark = [pytest.mark.slow, MARKS]
+pytestmark = [pytest.mark.slow, *MARKS]
 
 
 def run(reader: Reader, shell: str, line: str, status: int = 0) -> str:
