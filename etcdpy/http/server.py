@@ -146,19 +146,19 @@ class Server(ServerState):
 
     async def _drain(self, drain_s: float) -> None:
         """Close each connection after its pending requests, and wait up to `drain_s` for them."""
-        serving = list(self._connections)
-        for connection in serving:
+        for connection in list(self._connections):
             connection.close_gracefully()
         deadline_s = self.loop.time() + drain_s
         while True:
-            for connection in serving:  # repeated, because a pending request may become a stream
+            # Check every connection each time. An idle HTTP/2 client sends new calls until it has
+            # read our GOAWAY, and a pending request may become a stream.
+            for connection in list(self._connections):
                 connection.end_streams()
-            serving = [
-                connection
-                for connection in serving
-                if connection.has_pending_request and _is_open(connection.transport)
-            ]
-            if not serving or self.loop.time() >= deadline_s:
+            is_serving = any(
+                connection.has_pending_request and _is_open(connection.transport)
+                for connection in self._connections
+            )
+            if not is_serving or self.loop.time() >= deadline_s:
                 return
             await sleep(_DRAIN_INTERVAL_S)
 
