@@ -337,6 +337,7 @@ class Driver:
         self._inbox.tick_count += 1
         self._timer = self._loop.call_later(self._tick_s, self._tick)
         self._leadership_probe.tick()
+        self._reads.drop_cancelled()
         stall_ticks = self._keepalive.stall_ticks
         self._stalled_reads.tick(self._inbox.messages, self._pump.unsent_messages, stall_ticks)
         self.schedule()

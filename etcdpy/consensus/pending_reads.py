@@ -61,7 +61,7 @@ class PendingReads:
         if self._rejections_left > 0:
             self._rejections_left -= 1
             return False
-        self._drop_cancelled()
+        self.drop_cancelled()
         room = READS_COUNT_MAX - self.count
         self._rejections_left = READS_COUNT_MAX // _CHECKS_PER_READ - room
         return room > 0
@@ -96,7 +96,7 @@ class PendingReads:
 
     def list_waiting(self) -> list[Reader]:
         """Return the readers that are neither resolved nor cancelled, oldest first."""
-        self._drop_cancelled()
+        self.drop_cancelled()
         groups = (*self._requested.values(), self._new)
         return [reader for readers in groups for reader in readers]
 
@@ -110,7 +110,8 @@ class PendingReads:
             if not reader.done():
                 reader.set_exception(EtcdError(error.code, error.cause))
 
-    def _drop_cancelled(self) -> None:
+    def drop_cancelled(self) -> None:
+        """Forget the readers that have timed out or been cancelled, and so free their requests."""
         for readers in (self._new, *self._requested.values()):
             readers[:] = [reader for reader in readers if not reader.done()]
         self.count = self.new_count + sum(map(len, self._requested.values()))

@@ -32,7 +32,7 @@ from etcdpy.http.messages.request_head import Head
 from etcdpy.http.messages.wire import Caller, DateLine, Framing, Response
 from etcdpy.http.overload.large_requests import LargeRequests
 from etcdpy.http.overload.limit_tracking import Limit, LimitCounts, Limits
-from etcdpy.http.overload.read_budget import ReadBudget
+from etcdpy.http.overload.read_budget import ReadBudget, ReleaseBudget
 from etcdpy.http.overload.stalls import count_unsent
 from etcdpy.http.sockets.acceptor import ConnectionInfo, host_of
 from etcdpy.http.sockets.write_batch import WriteBatch
@@ -247,6 +247,11 @@ class Exchange:
         return self.connection.origin.account.client
 
     @property
+    def request_bytes(self) -> int:
+        """The size of the request's target, and of its body if that has been read."""
+        return len(self.path) + len(self.query) + len(self.data)
+
+    @property
     def is_waiting(self) -> bool:
         """Whether the client still waits for the response.
 
@@ -277,13 +282,20 @@ class Exchange:
 
         One event can end thousands of waits. `work` must handle its own errors.
         """
-        connection = self.connection
-        budget = connection.server.read_budget
-        if budget.admit_released():
+        if self._get_release_budget().admit():
             work()
         else:
-            client = connection.origin.http_client(self.head.fields.authorization)
-            budget.wait_released(client, connection, work)
+            self.wait_for_turn(work)
+
+    def wait_for_turn(self, work: Callable[[], None]) -> None:
+        """Like `run_in_turn`, but never now."""
+        connection = self.connection
+        client = connection.origin.http_client(self.head.fields.authorization)
+        self._get_release_budget().wait(client, connection, work)
+
+    def _get_release_budget(self) -> ReleaseBudget:
+        budget = self.connection.server.read_budget
+        return budget.released_reads if self.head.method in ("GET", "HEAD") else budget.released
 
     def header(self, name: str) -> str:
         """Return the value of the first header with this name, or an empty string."""

@@ -10,6 +10,7 @@ Source: spec/v2/cluster.md section 8.
 import asyncio
 from collections import deque
 from collections.abc import Callable
+from math import inf
 from typing import NamedTuple, Protocol
 
 from etcdpy.base.error_texts import RAFT_INTERNAL
@@ -46,7 +47,7 @@ class Linearizer:
         self._timeout_s = timeout_s
         self.failed_count = 0  # reads that timed out
         self.slow_count = 0  # reads that have waited for SLOW_READ_THRESHOLD_S
-        self._counted = 0  # how many of `_reads` have been checked for slowness
+        self._slow_deadline_s = -inf  # the reads up to this deadline are in `slow_count`
         self._loop = running_loop()
         self._reads: deque[_Read] = deque()  # deadlines ascend
 
@@ -69,18 +70,19 @@ class Linearizer:
 
     def expire(self, now_s: float, timeout_cause: Callable[[float], bytes]) -> None:
         """Fail the timed-out reads. `timeout_cause` returns the cause, given a start time."""
-        reads = self._reads
+        # Drop every read that is over, because one whose client has left still holds its request.
+        reads = deque(read for read in self._reads if not read.reader.done())
+        self._reads = reads
         timeout_s = self._timeout_s
-        while self._counted < len(reads):
-            deadline_s, reader = reads[self._counted]
-            if deadline_s - timeout_s + SLOW_READ_THRESHOLD_S > now_s:
+        slow_deadline_s = now_s + timeout_s - SLOW_READ_THRESHOLD_S
+        for deadline_s, _ in reads:
+            if deadline_s > slow_deadline_s:
                 break
-            if not reader.done():
+            if deadline_s > self._slow_deadline_s:
                 self.slow_count += 1
-            self._counted += 1
-        while reads and (reads[0].reader.done() or reads[0].deadline_s <= now_s):
+        self._slow_deadline_s = slow_deadline_s
+        while reads and reads[0].deadline_s <= now_s:
             deadline_s, reader = reads.popleft()
-            self._counted = max(0, self._counted - 1)
             if not reader.done():
                 self.failed_count += 1
                 cause = timeout_cause(deadline_s - timeout_s)

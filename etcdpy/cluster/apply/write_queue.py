@@ -71,6 +71,7 @@ class WriteQueue:
         self.is_active = True
         self.refusal = ""  # why v2's clients must send their writes to another member, if they must
         self._waiting_bytes = 0
+        self.reserved_bytes = 0  # of the writes that wait for the quorum before they come here
         self._measured_bytes = 1  # `applier.proposed_bytes` with the write that is being timed
         self._was_full = False  # whether the window was full when that write was proposed
         self._moved_s = 0.0  # when a write last left the queue, or entered the empty one
@@ -86,6 +87,21 @@ class WriteQueue:
             return True
         return applier.has_priority is not None and applier.has_priority(command)
 
+    def reserve(self, size_bytes: int) -> None:
+        """Count a write against the limit until `unreserve`, while it waits for the quorum.
+
+        Small writes are always accepted, and the queued ones are not considered, so that a busy
+        client cannot lock others out. Raises: EtcdError (TOO_MANY_REQUESTS).
+        """
+        if size_bytes > SMALL_BYTES_MAX and self.reserved_bytes > self._bytes_max:
+            self._applier.rejected_count += 1
+            raise EtcdError(TOO_MANY_REQUESTS, TOO_MANY)
+        self.reserved_bytes += size_bytes
+
+    def unreserve(self, size_bytes: int) -> None:
+        """Undo `reserve`."""
+        self.reserved_bytes -= size_bytes
+
     def add(
         self,
         client: Hashable,
@@ -100,7 +116,8 @@ class WriteQueue:
         waiting = self.waiting
         applier = self._applier
         count_max = min(QUEUED_COUNT_MAX, applier.pending_max - applier.pending_count)
-        is_full = self.waiting_count >= count_max or self._waiting_bytes > self._bytes_max
+        used_bytes = self._waiting_bytes + self.reserved_bytes
+        is_full = self.waiting_count >= count_max or used_bytes > self._bytes_max
         if is_full and waiting.is_long(client, connection):
             self._reject(write)
             return

@@ -7,9 +7,10 @@ clients send. A client or a connection that has used little gets the next turn.
 The first iteration of a busy period may also use the rest of the previous budget. In return, an
 uncontended request costs only one reading of the clock.
 
-A read that has waited, usually for the quorum, is released later, and one event can release
-thousands. These have a budget of the same size, so that under a steady load a request does not
-queue a second time. Beyond it, they join the same queue.
+A request that has waited, usually for the quorum, is released later, and one event can release
+thousands. These have a `ReleaseBudget` with a queue of its own, so that they do not delay the
+input. HTTP's reads have another one, because a burst of listings takes seconds, and the renewal of
+a TTL must not wait for it. v3's long reads go on to their own scheduler.
 """
 
 from collections import deque
@@ -32,7 +33,7 @@ QUIET_BYTES_MAX: Final = 2 * 1024
 #: Input that arrives within this time is handled together, up to `_BATCH_BYTES_MAX`.
 _BATCH_S: Final = 0.1
 _BATCH_BYTES_MAX: Final = 256 * 1024
-#: How many released reads join the fair queue in one iteration, which takes two milliseconds.
+#: How many released requests join the fair queue in one iteration, which takes two milliseconds.
 _QUEUED_PER_ITERATION: Final = 250
 
 
@@ -42,13 +43,13 @@ class ReadBudget:
     __slots__ = (
         "_end_s",
         "_is_due",
-        "_is_release_due",
-        "_release_end_s",
-        "_released",
-        "_soon",
         "clock",
         "cpu_clock",
         "held_bytes",
+        "is_contended",
+        "released",
+        "released_reads",
+        "soon",
         "until_s",
         "waiting",
     )
@@ -59,7 +60,7 @@ class ReadBudget:
         clock: Callable[[], float] = perf_counter,
     ) -> None:
         """`soon` is the event loop's `call_soon`."""
-        self._soon = soon
+        self.soon = soon
         self.clock = clock
         # Turns are charged in CPU time. A quiet connection would otherwise pay for a preemption
         # during its turn, and wait until each of a hundred others has used as much.
@@ -70,17 +71,16 @@ class ReadBudget:
         # This equals `_end_s`, but is -inf while connections wait, so that none overtakes them.
         self.until_s = -inf
         self._is_due = False  # `_run` is scheduled or running
-        self._release_end_s = -inf
-        # The arguments of `wait` for each released read that has not joined `waiting` yet.
-        self._released: deque[tuple[Hashable, Hashable, Callable[[], None]]] = deque()
-        self._is_release_due = False  # `_queue_released` is scheduled
+        self.is_contended = False  # cheaper to read than the length of `waiting`
+        self.released = ReleaseBudget(self)
+        self.released_reads = ReleaseBudget(self)  # for GET and HEAD
 
     def renew(self) -> bool:
         """Begin a new budget if the loop has iterated since the last one; return whether it did."""
         if self._is_due:
             return False
         self._is_due = True
-        self._soon(self._run)
+        self.soon(self._run)
         self.until_s = self._end_s = self.clock() + ITERATION_BUDGET_S
         return True
 
@@ -94,63 +94,99 @@ class ReadBudget:
         """Call `work` in a later iteration, when it is this connection's turn to handle `size`."""
         self.waiting.add(client, connection, work, size <= QUIET_BYTES_MAX)
         self.until_s = -inf
+        self.is_contended = True
         if not self._is_due:
             self._is_due = True
-            self._soon(self._run)
+            self.soon(self._run)
 
-    def admit_released(self) -> bool:
-        """Return whether a released read may run now. If not, pass it to `wait_released`."""
-        now_s = self.clock()
-        if now_s < self._release_end_s:
-            return True
-        if self._is_release_due:  # the loop has not iterated, or earlier reads still wait
-            return False
-        self._is_release_due = True
-        self._soon(self._queue_released)
-        self._release_end_s = now_s + ITERATION_BUDGET_S
-        return True
-
-    def wait_released(
-        self, client: Hashable, connection: Hashable, work: Callable[[], None]
-    ) -> None:
-        """Like `wait`, but cheap enough to be called for thousands of reads in one callback."""
-        assert self._is_release_due
-        self._released.append((client, connection, work))
-
-    def _queue_released(self) -> None:
-        released = self._released
-        for _ in range(min(len(released), _QUEUED_PER_ITERATION)):
-            client, connection, work = released.popleft()
-            self.wait(client, connection, work)
-        if released:
-            self._soon(self._queue_released)
-        else:
-            self._is_release_due = False
+    def list_queues(self) -> list[FairQueue[Callable[[], None]]]:
+        """Return the queues of the input and of the released requests, for monitoring."""
+        return [self.waiting, self.released.waiting, self.released_reads.waiting]
 
     def _run(self) -> None:
         waiting = self.waiting
         if waiting:
-            self._take_turns()
+            self._end_s = self.clock() + ITERATION_BUDGET_S
+            self.take_turns(waiting, self._end_s)
             if waiting:
-                self._soon(self._run)
+                self.soon(self._run)
                 return
             self.until_s = self._end_s
+            self.is_contended = False
         self._is_due = False
 
-    def _take_turns(self) -> None:
-        self._end_s = self.clock() + ITERATION_BUDGET_S
+    def take_turns(self, waiting: FairQueue[Callable[[], None]], end_s: float) -> None:
+        """Do the work of a queue until `end_s`, and charge each client for its part."""
         used_s = self.cpu_clock()
-        for _ in range(len(self.waiting)):  # a lone connection yields after each turn
+        for _ in range(len(waiting)):  # a lone connection yields after each turn
             try:
-                work = self.waiting.pop()
+                work = waiting.pop()
                 work()
             except Exception as error:  # the other connections must still be served
                 report("failed to handle a client's requests", error)
             before_s = used_s
             used_s = self.cpu_clock()
-            self.waiting.charge(used_s - before_s)
-            if self.clock() >= self._end_s:
+            waiting.charge(used_s - before_s)
+            if self.clock() >= end_s:
                 return
+
+
+class ReleaseBudget:
+    """A request whose wait has ended may continue if `admit()`, and otherwise must `wait`.
+
+    Each iteration has one budget for the requests that it releases, and one for the queue. So under
+    a steady load a request does not queue a second time, and a later one passes a burst.
+    """
+
+    __slots__ = ("_arrivals", "_budget", "_end_s", "_is_due", "_is_renewed", "waiting")
+
+    def __init__(self, budget: ReadBudget) -> None:
+        """`budget` supplies the event loop and the clocks."""
+        self._budget = budget
+        self.waiting: FairQueue[Callable[[], None]] = FairQueue()
+        # The arguments of `wait` for each request that has not joined `waiting` yet.
+        self._arrivals: deque[tuple[Hashable, Hashable, Callable[[], None]]] = deque()
+        self._end_s = -inf
+        self._is_renewed = False  # `_end_s` was set in this iteration
+        self._is_due = False  # `_run` is scheduled
+
+    def admit(self) -> bool:
+        """Return whether a request may continue now."""
+        now_s = self._budget.clock()
+        if now_s < self._end_s:
+            return True
+        if self._is_renewed or self._arrivals:
+            return False
+        self._is_renewed = True
+        self._end_s = now_s + ITERATION_BUDGET_S
+        self._schedule()
+        return True
+
+    def wait(self, client: Hashable, connection: Hashable, work: Callable[[], None]) -> None:
+        """Call `work` in its turn. This is cheap enough for thousands of calls in one callback."""
+        self._arrivals.append((client, connection, work))
+        self._schedule()
+
+    def _schedule(self) -> None:
+        if not self._is_due:
+            self._is_due = True
+            self._budget.soon(self._run)
+
+    def _run(self) -> None:
+        self._is_due = False
+        self._is_renewed = False
+        arrivals = self._arrivals
+        waiting = self.waiting
+        if not (arrivals or waiting):
+            return
+        budget = self._budget
+        end_s = budget.clock() + ITERATION_BUDGET_S
+        for _ in range(min(len(arrivals), _QUEUED_PER_ITERATION)):
+            client, connection, work = arrivals.popleft()
+            waiting.add(client, connection, work)
+        budget.take_turns(waiting, end_s)
+        if arrivals or waiting:
+            self._schedule()
 
 
 class Backlog:

@@ -17,7 +17,9 @@ class Queue(Protocol):
 #: Each name is a metric label and is explained in `docs/guides/top.md`.
 QUEUES: Final[dict[str, Callable[[MetricSources], list[Queue]]]] = {
     "handshakes": lambda m: [s.handshakes.waiting for s in m.servers.values() if s.handshakes],
-    "input": lambda m: [server.read_budget.waiting for server in m.servers.values()],
+    "input": lambda m: [
+        queue for server in m.servers.values() for queue in server.read_budget.list_queues()
+    ],
     "logins": lambda m: [m.authorizer.passwords.waiting, m.v3_passwords.waiting],
     "request-memory": lambda m: [
         pool
