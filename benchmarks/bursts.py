@@ -1,7 +1,8 @@
 """The longest pause of a member's event loop when thousands of requests become due at once.
 
 A pause is the CPU time of the loop's thread between two runs of a timer that is due every
-millisecond. Other load on the machine therefore hardly changes it.
+millisecond. Other load on the machine therefore hardly changes it. The longest wait of a renewal
+during the burst is on the wall clock, because that decides whether a lock is lost.
 """
 
 import base64
@@ -20,6 +21,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from benchmarks.plan import Plan
+from benchmarks.renewals import KeyRenewer, LeaseRenewer, Renewer
 from benchmarks.samples import Sample
 from etcdpy import Client
 from etcdpy.pb import rpc_pb2 as rpc
@@ -82,6 +84,7 @@ class Stage:
         self.member = cluster.leader()
         self.clients: list[BlockingClient] = []
         self.arrival_ms: float | None = None
+        self.renewers: list[Renewer] = []
 
     def take_pause_ms(self) -> float:
         """Return the member's longest pause since the last call."""
@@ -122,6 +125,18 @@ class Stage:
         self.wait_until_idle()
         self.arrival_ms = self.take_pause_ms()
 
+    def prepare_renewals(self, login: str = "") -> None:
+        """Take a lock in v2 and, unless that needs a login, a lease in v3."""
+        url = self.member.client_url
+        self.renewers.append(KeyRenewer(url, login))
+        if not login:
+            self.renewers.append(LeaseRenewer(url))
+
+    def start_renewals(self) -> None:
+        """Renew them until the round ends. Call this just before the burst."""
+        for renewer in self.renewers:
+            self.stack.enter_context(renewer)
+
     @contextlib.contextmanager
     def without_quorum(self) -> Iterator[None]:
         """Freeze the other members, so that all reads wait and are then released together."""
@@ -161,17 +176,30 @@ def _expect(sockets: list[socket.socket], status: int) -> None:
         assert response.status == status, (response.status, body[:200])
 
 
-def _release_http(request: bytes, stage: Stage) -> None:
+def _release_http(request: bytes, stage: Stage, login: str = "") -> None:
     sockets = stage.connect()
+    stage.prepare_renewals(login)
     stage.take_pause_ms()
     with stage.without_quorum():
         _send(sockets, request)
         stage.end_arrival()
+        stage.start_renewals()
+    _expect(sockets, 200)
+
+
+def _list_own_copy(stage: Stage) -> None:
+    """These listings need no quorum, like all reads of a single member."""
+    sockets = stage.connect()
+    stage.prepare_renewals()
+    stage.take_pause_ms()
+    stage.start_renewals()
+    _send(sockets, _get("/v2/keys/d?quorum=false"))
     _expect(sockets, 200)
 
 
 def _release_grpc(request: rpc.RangeRequest, stage: Stage) -> None:
     streams = list(stage.open_streams("/etcdserverpb.KV/Range"))
+    stage.prepare_renewals()
     stage.take_pause_ms()
     with stage.without_quorum():
         for stream in streams:
@@ -179,6 +207,7 @@ def _release_grpc(request: rpc.RangeRequest, stage: Stage) -> None:
         for client in stage.clients:
             client.wait(timeout_s=0)  # this sends what is queued
         stage.end_arrival()
+        stage.start_renewals()
     for stream in streams:
         status = stream.read_response().status
         assert status.is_ok, status
@@ -216,7 +245,7 @@ def _list_with_new_password(stage: Stage) -> None:
     _change_v2(stage, "users/root", {"user": "root", "password": "pw"})
     _change_v2(stage, "users/lister", {"user": "lister", "password": "pw", "roles": ["root"]})
     _change_v2(stage, "enable")
-    _release_http(_get("/v2/keys/d", basic("lister:pw")), stage)
+    _release_http(_get("/v2/keys/d", basic("lister:pw")), stage, _ROOT)
     _change_v2(stage, "enable", method="DELETE")
     _change_v2(stage, "users/lister", method="DELETE")
 
@@ -227,7 +256,7 @@ def _list_as_v3_root(stage: Stage) -> None:
         client.auth.add_user("root", "pw")
         client.auth.grant_role("root", "root")
         client.auth.enable()
-    _release_http(_get("/v2/keys/d", _ROOT), stage)
+    _release_http(_get("/v2/keys/d", _ROOT), stage, _ROOT)
     with Client(url, user="root", password="pw") as root:
         root.auth.disable()
     with Client(url) as client:
@@ -294,6 +323,7 @@ CASES = (
     Case("v2 listings", 0.2, partial(_release_http, _get("/v2/keys/d"))),
     Case("v2 listings, password", 0.2, _list_with_new_password),
     Case("v2 listings, v3's password", 0.2, _list_as_v3_root),
+    Case("v2 listings, own copy", 0.2, _list_own_copy),
     Case("v2 gets", 0.5, partial(_release_http, _get("/v2/keys/d/0"))),
     Case("v2 listings, election", 0.5, _list_during_election),
     Case("v2 gets that time out", 0.5, _time_out),
@@ -347,3 +377,5 @@ def measure(plan: Plan) -> Iterator[Sample]:
                     yield Sample(name, PAUSE, contender.name, pause_ms)
                     if stage.arrival_ms is not None:
                         yield Sample(name, ARRIVAL, contender.name, stage.arrival_ms)
+                    for renewer in stage.renewers:
+                        yield Sample(name, renewer.unit, contender.name, renewer.get_longest_ms())
