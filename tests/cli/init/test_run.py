@@ -163,6 +163,27 @@ def test_the_upgrade_guides_first_block_names_each_source_of_ignored_settings():
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize(
+    ("command", "is_named"),
+    [
+        ("etcdpy --auto-repair", True),
+        ("ETCD_JOIN=http://localhost:2380 ETCD_CLUSTER_SIZE=1 ETCD_JOIN_TOKEN_FILE= etcdpy", True),
+        ("etcdpy --auto-repair --join-token-file prod/token", False),
+    ],
+    ids=["flag", "variable", "token"],
+)
+def test_the_upgrade_guides_first_block_names_a_member_without_a_join_token(command, is_named):
+    (output,) = check_previous_release(f"""
+        etcdctl() {{ :; }}; export -f etcdctl
+        {command} &
+        export MAIN_PID=$!
+        curl -fs --retry 200 --retry-delay 1 --retry-all-errors http://127.0.0.1:2379/readyz
+        check
+    """)
+    assert ("TO DO: add a join token on 127.0.0.1" in output) == is_named
+
+
+@pytest.mark.slow
 def test_the_line_for_cron_prints_only_problems(tmp_path):
     init("prod", *LOOPBACK, "--mail-to=root", "--accept=disk")  # the disk here may be nearly full
     table = Path("prod", LOOPBACK[0], "etcdpy.cron").read_text()
