@@ -7,7 +7,7 @@ import pytest
 from etcdpy import Client
 from etcdpy.testing import Etcd
 from tests.cli.etcdctl.undo_recipe import Operator
-from tests.server.console.browser import screenshot
+from tests.server.console.browser import PHONE, Pages, screenshot
 from tests.server.console.keys_page import KeysPage, OtherClient, encode, http, put_v2
 from tests.server.monitoring.report.reports import wait_for
 
@@ -71,6 +71,31 @@ def test_the_command_that_is_shown_brings_the_folder_back(page: Page, tmp_path: 
         assert {key: other.get(key) for key in values} == values
         assert other.get(b"/my app/earlier") is None
         assert "4 unchanged" in operator.run(from_top)  # two keys and their two directories
+
+
+@pytest.mark.etcd(enable_console=True)
+def test_a_link_leads_back_to_the_command_after_leaving_the_folder(
+    etcd: Etcd, pages: Pages
+) -> None:
+    page = pages.open(viewport=PHONE)
+    put_v2(etcd, b"/d/k", b"1")
+    keys = KeysPage(page, etcd, "v2").open()
+    shown = page.get_by_role("region", name="Restore from the backup").locator("pre")
+    link = page.get_by_role("link", name="Restore /d/")
+    page.goto(f"{etcd.client_url}/ui/#/keys?api=v2&f=/d/")
+    keys.click("Delete folder")
+    keys.click("Delete 1 key")
+    command = shown.inner_text()
+    for leave in (page.go_back, lambda: keys.click("Back to the keys")):
+        expect(link).to_have_count(0)
+        leave()
+        expect(shown).to_have_count(0)
+        screenshot(page, "deleted-folder-phone")
+        link.click()
+        expect(shown).to_have_text(command)
+    page.go_back()
+    keys.click("Dismiss")
+    expect(link).to_have_count(0)
 
 
 def delete_without_response(keys: KeysPage, *, is_repeated: bool = False) -> None:

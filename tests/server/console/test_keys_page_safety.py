@@ -126,7 +126,7 @@ def test_a_changed_v2_password_ends_the_login(etcd: Etcd, page: Page, has_v3_aut
 
 
 @pytest.mark.etcd(users={"bob": "bob"})
-def test_the_v2_login_can_be_ended_after_the_v3_login_has_expired(etcd: Etcd, page: Page) -> None:
+def test_the_v2_login_ends_with_the_v3_login_of_another_user(etcd: Etcd, page: Page) -> None:
     enable_v2_auth(etcd, ["/*"])
     keys = KeysPage(page, etcd).open()
     keys.log_in("bob", "bob")
@@ -135,5 +135,4 @@ def test_the_v2_login_can_be_ended_after_the_v3_login_has_expired(etcd: Etcd, pa
     expect(page.locator(".identity")).to_contain_text("bob, alice")
     etcd.client.auth.change_password("bob", "new")
     expect(page.get_by_text("Your session has expired")).to_be_visible()
-    keys.click("Log out")
     expect(page.locator(".identity")).to_have_count(0)

@@ -8,7 +8,8 @@ import pytest
 
 from etcdpy import Client
 from etcdpy.testing import Etcd
-from tests.server.console.keys_page import KeysPage, http, put_v2
+from tests.server.console.browser import screenshot
+from tests.server.console.keys_page import KeysPage, enable_v2_auth, enable_v3_auth, http, put_v2
 
 pytestmark = pytest.mark.slow
 
@@ -82,3 +83,23 @@ def test_a_reload_does_not_leave_half_of_a_login(protected: Etcd, page: Page) ->
 def test_the_keys_of_an_api_without_a_login_ask_for_one(protected: Etcd, page: Page) -> None:
     KeysPage(page, protected, "v3").open(key=b"/k").log_in("alice", "alice")
     expect(page.get_by_text("You are not logged in to v3")).to_be_visible()
+
+
+@pytest.mark.etcd(enable_console=True)
+@pytest.mark.parametrize(
+    ("users_api", "cause"), [("v2", "you have no role that may read this key"), ("v3", "root")]
+)
+def test_a_forbidden_v2_key_shows_the_cause_and_no_retry(
+    etcd: Etcd, page: Page, users_api: str, cause: str
+) -> None:
+    put_v2(etcd, b"/forbidden", b"secret")
+    if users_api == "v2":
+        enable_v2_auth(etcd, ["/public/*"])
+    else:
+        enable_v3_auth(etcd)
+    KeysPage(page, etcd, "v2").open(key=b"/forbidden").log_in("alice", "alice")
+    pane = page.get_by_role("region", name="Key", exact=True)
+    expect(pane.get_by_role("alert")).to_contain_text(cause)
+    expect(page.get_by_role("region", name="Browse").locator(".empty")).to_be_visible()
+    screenshot(page, f"forbidden-key-{users_api}")
+    assert page.get_by_text("Try again").count() == 0

@@ -3,7 +3,7 @@
 import pytest
 
 from etcdpy.testing import Etcd, EtcdCluster
-from tests.server.console.browser import screenshot
+from tests.server.console.browser import PHONE, Pages, screenshot
 from tests.server.console.keys_page import KeysPage, OtherClient, http, put_v2
 
 pytest.importorskip("playwright")
@@ -96,6 +96,47 @@ def test_a_typed_ttl_replaces_no_other_change_of_the_ttl_unasked(
         keys.click("Overwrite")
         expect(field).to_have_count(0)
         assert 0 < (ttl_of(etcd, path) or 0) <= 300
+
+
+@pytest.mark.parametrize("kind", ["key", "directory"])
+def test_overwrite_replaces_no_longer_ttl_than_it_has_shown(
+    etcd: Etcd, page: Page, kind: str
+) -> None:
+    keys = KeysPage(page, etcd, "v2")
+    field = page.get_by_label("TTL in seconds")
+    form = "value=v" if kind == "key" else "dir=true"
+
+    def put(parameters: str) -> None:
+        assert http(etcd, "PUT", "/v2/keys/k", f"{form}&{parameters}".encode())[0] in (200, 201)
+
+    put("ttl=")
+    page.goto(f"{etcd.client_url}/ui/#/keys?api=v2&{'k=/k' if kind == 'key' else 'f=/k/'}")
+    keys.click("Edit" if kind == "key" else "Set TTL")
+    field.fill("300")
+    put("ttl=9000&prevExist=true")
+    keys.click("Save")
+    expect(page.get_by_text("TTL 2 h")).to_be_visible()
+    put("ttl=100000&prevExist=true")
+    keys.click("Overwrite")
+    expect(page.get_by_text("TTL 1 d").or_(page.get_by_text("Expires in 4 min"))).to_be_visible()
+    assert (ttl_of(etcd, "/k") or 0) > 90000
+    keys.click("Overwrite")
+    expect(field).to_have_count(0)
+    assert 0 < (ttl_of(etcd, "/k") or 0) <= 300
+
+
+def test_on_a_phone_the_difference_comes_before_overwrite(etcd: Etcd, pages: Pages) -> None:
+    page = pages.open(viewport=PHONE)
+    put_v2(etcd, b"/k", b"old")
+    keys = KeysPage(page, etcd, "v2").open(key=b"/k")
+    keys.edit("mine")
+    put_v2(etcd, b"/k", b"theirs", ttl=9000)
+    keys.click("Save")
+    expect(keys.removed).to_contain_text(["theirs", "TTL 2 h"])
+    screenshot(page, "conflict-phone", is_full_page=True)
+    last_line = keys.added.last.bounding_box()
+    button = page.get_by_role("button", name="Overwrite").bounding_box()
+    assert last_line["y"] + last_line["height"] <= button["y"]
 
 
 def test_overwrite_stores_the_lease_that_the_form_shows(etcd: Etcd, page: Page) -> None:

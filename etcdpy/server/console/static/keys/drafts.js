@@ -9,6 +9,7 @@
 import { loginFor, session } from "../lib/session.js";
 import { Store, useStore } from "../lib/store.js";
 
+const APIS = ["v2", "v3"];
 const store = new Store({ drafts: new Map() });
 
 export function isChanged(draft) {
@@ -20,20 +21,35 @@ window.addEventListener("beforeunload", (event) => {
   if ([...store.state.drafts.values()].some(isChanged)) event.preventDefault();
 });
 
-function ownerOf(api, user = null) {
-  return JSON.stringify([api, user]);
+/** Return who owns the drafts for an API. Its guest can be logged in to the other API. */
+function ownerOf(state, api) {
+  const login = loginFor(state, api);
+  const otherLogin = login ? null : (state.v2 ?? state.v3);
+  return JSON.stringify([api, login?.user, otherLogin?.user]);
+}
+
+/** Return the drafts after those of one owner have passed to another, who keeps their own. */
+function passOn(drafts, from, to) {
+  const changed = new Map(drafts);
+  for (const [id, draft] of drafts) {
+    const adopted = to + JSON.stringify(draft.key);
+    if (!id.startsWith(from) || drafts.has(adopted)) continue;
+    changed.delete(id);
+    changed.set(adopted, draft);
+  }
+  return changed;
 }
 
 // A guest often logs in because saving was denied, so the guest's drafts pass to that user.
+let lastState = session.state;
 session.subscribe((state) => {
-  const drafts = new Map(store.state.drafts);
-  for (const api of ["v2", "v3"].filter((name) => loginFor(state, name))) {
-    for (const [id, draft] of store.state.drafts) {
-      const adopted = ownerOf(api, loginFor(state, api).user) + JSON.stringify(draft.key);
-      if (!id.startsWith(ownerOf(api)) || drafts.has(adopted)) continue;
-      drafts.delete(id);
-      drafts.set(adopted, draft);
-    }
+  const before = lastState;
+  lastState = state;
+  const hasLoggedIn = APIS.some((api) => state[api] && !before[api]);
+  let { drafts } = store.state;
+  for (const api of APIS) {
+    if (!hasLoggedIn || loginFor(before, api)) continue;
+    drafts = passOn(drafts, ownerOf(before, api), ownerOf(state, api));
   }
   store.update({ drafts });
 });
@@ -41,7 +57,7 @@ session.subscribe((state) => {
 /** Return the current user's drafts for one API, as {all, find, set}. Setting null discards one. */
 export function useDrafts(api) {
   const { drafts } = useStore(store);
-  const owner = ownerOf(api, loginFor(session.state, api)?.user);
+  const owner = ownerOf(session.state, api);
   const idOf = (key) => owner + JSON.stringify(key);
   return {
     all: [...drafts].filter(([id]) => id.startsWith(owner)).map(([, draft]) => draft),

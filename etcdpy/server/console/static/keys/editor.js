@@ -10,7 +10,7 @@ import { DiffView, renderLine } from "./diff-view.js";
 import { isChanged } from "./drafts.js";
 import { ENCODINGS, editable, findSyntaxProblem, formatJson } from "./formats.js";
 import { decodeObject } from "./kubernetes.js";
-import { TtlField, parseTtl, remainingTtl, ttlText } from "./ttl.js";
+import { TOLERATES, TtlField, parseTtl, remainingTtl, ttlText } from "./ttl.js";
 
 const LEASE_NOT_FOUND = /requested lease not found/;
 const LEASE_ENDED =
@@ -58,7 +58,7 @@ function isDirectory(source, draft) {
 /** Return whether saving over `record` continues the countdown that the edit began with. */
 function keepsCountdown(source, draft, record) {
   const hasUntouchedTtl = draft.ttl === null && draft.originalTtl !== "";
-  return hasUntouchedTtl && source.isUnchanged(draft.base, record, true);
+  return hasUntouchedTtl && source.isUnchanged(draft.base, record, TOLERATES.extension);
 }
 
 /** Return the {ttl, lease} that the form shows. A `ttl` of null continues the countdown. */
@@ -136,9 +136,7 @@ function Conflict({ conflict, draft, source, onOverwrite }) {
   const { theirs } = conflict;
   const mine = useMemo(() => maybeBytesOf(draft), [draft]);
   return html`
-    <${Notice} tone="bad" actions=${theirs && html`
-      <${Button} kind="danger" onClick=${onFirstClick(onOverwrite)}>Overwrite<//>
-    `}>
+    <${Notice} tone="bad">
       <strong>Not saved.</strong> ${conflictText(conflict, draft, mine, source)}
     <//>
     ${theirs && mine !== null && html`
@@ -146,6 +144,11 @@ function Conflict({ conflict, draft, source, onOverwrite }) {
         <p class="muted">Overwriting changes the stored value (−) into yours (+):</p>
         <${DiffView} before=${theirs.value} after=${mine} />
         <${ExpiryChange} source=${source} draft=${draft} theirs=${theirs} />
+      </div>
+    `}
+    ${theirs && html`
+      <div class="row">
+        <${Button} kind="danger" onClick=${onFirstClick(onOverwrite)}>Overwrite<//>
       </div>
     `}
   `;
@@ -312,8 +315,8 @@ export function Editor({ source, draft, drafts, current, onSaved, onClose }) {
   const { isBusy, conflict, warning, error, save, change } =
     useSaving(source, draft, drafts, onSaved);
   useLayoutEffect(() => form.current.elements[0].focus(), [draft.isMasked]);
-  const keepsTtl = draft.ttl === null;
-  const isStale = current !== undefined && !source.isUnchanged(draft.base, current, keepsTtl);
+  const tolerated = draft.ttl === null ? TOLERATES.extension : TOLERATES.nothing;
+  const isStale = current !== undefined && !source.isUnchanged(draft.base, current, tolerated);
   const stored = current === undefined ? draft.base : current;
   const latest = conflict ? conflict.theirs : stored;
   const isGone = Boolean(conflict) && !conflict.theirs;

@@ -8,6 +8,7 @@ import { href } from "../lib/router.js";
 import { Button, Dialog, Empty, ErrorState, Loading, Name, Notice } from "../ui/components.js";
 import { Bar } from "../ui/usage.js";
 import { nameOf } from "./bytes.js";
+import { findDeletion, rememberDeletion } from "./deleted-folders.js";
 import { Heading } from "./detail.js";
 import { DirectoryView, TtlDialog, WatchedChanges } from "./directory-view.js";
 import { Confirm } from "./editor.js";
@@ -182,7 +183,7 @@ export function FolderDetail({ source, access, path, directory, onWritten, onBac
   const { linkTo } = links;
   const [isSettingTtl, setIsSettingTtl] = useState(false);
   const [isDeleting, setIsDeleting] = useState(false);
-  const [deletion, setDeletion] = useState(null);
+  const [deletion, setDeletion] = useState(directory ? findDeletion(path) : null);
   // Counting a v2 directory walks all that is below it, which is too much for each click on one.
   const count = async () => (directory ? null : source.countFolder(path));
   const counting = useLoad(count, [source, deletion]);
@@ -197,6 +198,7 @@ export function FolderDetail({ source, access, path, directory, onWritten, onBac
   function onDeleted(result) {
     setIsDeleting(false);
     setDeletion(result);
+    if (directory) rememberDeletion(path, result);
     written();
   }
   function written() {
@@ -207,7 +209,7 @@ export function FolderDetail({ source, access, path, directory, onWritten, onBac
   const isDeletable = !isTop && !error && data?.exists;
   const canDelete = isDeletable && access.canWriteFolder({ path });
   let body = html`<${Loading} />`;
-  if (error) body = html`<${ErrorState} error=${error} onRetry=${!error.isDenied && reload} />`;
+  if (error) body = html`<${ErrorState} error=${error} onRetry=${reload} />`;
   else if (data) {
     const isEmpty = directory ? !data.exists : data.count === 0;
     const sizes = isEmpty

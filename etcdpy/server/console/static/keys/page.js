@@ -3,7 +3,9 @@
 // and `contains` are accepted in base64.
 
 import { displayText } from "../lib/bytes.js";
-import { html, useEffect, useMemo, useReducer, useRef, useState } from "../lib/preact.js";
+import {
+  html, useEffect, useLayoutEffect, useMemo, useReducer, useRef, useState,
+} from "../lib/preact.js";
 import { isLeaderless, useReport } from "../lib/report.js";
 import { href, navigate } from "../lib/router.js";
 import { apisWithoutLogin, useSession } from "../lib/session.js";
@@ -15,6 +17,7 @@ import { useAccess } from "./access.js";
 import { chooseApi, useApi } from "./api-choice.js";
 import { BrowserPane } from "./browser-pane.js";
 import { escapeBytes, folderOf, fromLink, nameOf, unescapeBytes } from "./bytes.js";
+import { DeletedFolders } from "./deleted-folders.js";
 import { KeyDetail, NewKey } from "./detail.js";
 import { isChanged, useDrafts } from "./drafts.js";
 import { newDraft } from "./editor.js";
@@ -190,6 +193,21 @@ function SeparatorField({ separator, onChange }) {
   `;
 }
 
+/**
+ * When the detail pane closes with the focus in it, return the focus to what has opened the pane.
+ * `content` is "new" for a new key, "stored" for a key or folder, and null for nothing.
+ */
+function useReturningFocus(content) {
+  const last = useRef(content);
+  useLayoutEffect(() => {
+    const closed = content === null ? last.current : null;
+    last.current = content;
+    if (!closed || document.activeElement !== document.body) return;
+    const opener = closed === "new" ? ".keys-new" : '.keys-tree [tabindex="0"]';
+    document.querySelector(opener)?.focus();
+  }, [content]);
+}
+
 export default function KeysPage({ params }) {
   const api = useApi(params.api);
   // `useApi` follows the report, which must not render the whole tree again each second.
@@ -213,6 +231,9 @@ function KeyBrowser({ api, params }) {
     useKeys(source, { prefix, contains }, key, folder);
   const drafts = useDrafts(api);
   const isNew = Boolean(params.new && drafts.find(null));
+  const storedContent = openKey || folder !== null ? "stored" : null;
+  const content = isNew ? "new" : storedContent;
+  useReturningFocus(content);
   const sep = separator === "/" && !params.sep ? null : escapeBytes(separator);
   const place = { api, sep, ...searchParams(search) };
   const paramsFor = (opened) =>
@@ -286,12 +307,13 @@ function KeyBrowser({ api, params }) {
         <${Button} icon="folder" onClick=${() => openFolder(top)}>Sizes<//>
       `}
       ${access.canCreate && html`
-        <${Button} kind="primary" icon="plus" onClick=${create}>New key<//>
+        <${Button} kind="primary" class="keys-new" icon="plus" onClick=${create}>New key<//>
       `}
     <//>
     <${LoginNotice} api=${api} />
     <${FailureNotice} failure=${failure} />
-    <div class="keys-layout ${isNew || openKey || folder !== null ? "has-detail" : ""}">
+    ${api === "v2" && html`<${DeletedFolders} open=${folder} linkTo=${linkToFolder} />`}
+    <div class="keys-layout ${content ? "has-detail" : ""}">
       <${UnsavedNotice} drafts=${unsaved} linkTo=${(opened) => href("/keys", paramsFor(opened))} />
       <${BrowserPane} key=${api} model=${model} scan=${scan} access=${access} search=${search}
         selected=${key} onSearch=${onSearch} onSelect=${open} onFolder=${openFolder}

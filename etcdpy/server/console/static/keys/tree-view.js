@@ -63,7 +63,10 @@ function entryContent({ entry, child, openDetails }) {
 
 function actionContent({ kind, folder }) {
   let text = kind === "earlier" ? "Show earlier" : "Show more";
-  if (kind === "error") text = `${displayText(folder.error.message)}. Try again`;
+  if (kind === "error") {
+    text = displayText(folder.error.message);
+    if (!folder.error.isDenied) text += ". Try again";
+  }
   const icon = { earlier: "up", more: "down", error: "warn" }[kind];
   return html`
     <span class="keys-twisty" /><${Icon} name=${icon} />

@@ -3,6 +3,12 @@
 import { formatDuration } from "../lib/format.js";
 import { html, useEffect, useReducer } from "../lib/preact.js";
 
+/**
+ * A renewal looks like any other extension, but adds at most its own interval to the time left.
+ * If it is rarer than this, the user has time to confirm the new difference before the next one.
+ */
+const RENEWAL_GAIN_MS_MAX = 20_000;
+
 /** Return the seconds that a record has left as text, rounded up, or "" if it does not expire. */
 export function remainingTtl(record) {
   if (!record?.expiresMs) return "";
@@ -19,16 +25,22 @@ export function ttlText(seconds) {
   return seconds > 0 ? `TTL ${formatDuration(seconds)}` : "No TTL";
 }
 
-/**
- * Return whether the TTL of a key or directory has changed between the states `seen` and `stored`.
- *
- * A renewal looks like any other extension. A write may ignore it if it keeps the countdown, or if
- * the user has chosen to overwrite, who could otherwise never get ahead of a frequent renewal.
- */
-export function hasTtlChanged(seen, stored, ignoresRenewal) {
+/** Which later changes of a TTL a write may pass over without asking. */
+export const TOLERATES = {
+  nothing: "nothing",
+  /** For an overwrite, which could otherwise never get ahead of a frequent renewal. */
+  renewal: "renewal",
+  /** For a write that keeps the countdown, however long that has become. */
+  extension: "extension",
+};
+
+/** Return whether the TTL of a key or directory has changed between the states `seen` and `stored`. */
+export function hasTtlChanged(seen, stored, tolerated) {
   if (!seen.expiresMs || !stored.expiresMs) return Boolean(seen.expiresMs || stored.expiresMs);
-  if (ignoresRenewal) return stored.storedExpirationMs < seen.storedExpirationMs;
-  return stored.storedExpirationMs !== seen.storedExpirationMs;
+  if (stored.storedExpirationMs === seen.storedExpirationMs) return false;
+  if (stored.storedExpirationMs < seen.storedExpirationMs) return true;
+  if (tolerated === TOLERATES.renewal) return stored.ttlMs > seen.ttlMs + RENEWAL_GAIN_MS_MAX;
+  return tolerated !== TOLERATES.extension;
 }
 
 /** Return whether a directory above a node expires before the node's own TTL ends. */

@@ -5,7 +5,7 @@
 
 import { folderOf, percentEncode } from "./bytes.js";
 import { callV2, readV2, streamV2 } from "./transport.js";
-import { hasTtlChanged, remainingTtl } from "./ttl.js";
+import { TOLERATES, hasTtlChanged, remainingTtl } from "./ttl.js";
 import { PAGE_ROWS } from "./v3-listing.js";
 
 const KEY_NOT_FOUND = 100;
@@ -36,6 +36,7 @@ function recordOf(node) {
     version: null,
     lease: 0n,
     expiresMs: expiryOf(node.ttl_ms),
+    ttlMs: node.ttl_ms, // the time that was left when it was read
     storedExpirationMs: node.expiration_ms, // by the cluster's clock
   };
 }
@@ -91,13 +92,17 @@ async function compareAnd(method, key, condition, form) {
  * Call `write(record)` for `base`, and again for a later record that is no conflict.
  * A key's index also changes with a refresh of its TTL, or a write of the same value.
  */
-async function despiteRefreshes(base, ignoresRenewal, write) {
+async function despiteRefreshes(base, tolerated, write) {
   let result = await write(base);
   for (let attempt = 1; attempt < WRITE_ATTEMPTS_MAX; attempt++) {
-    if (result.isDone || !base || !v2Source.isUnchanged(base, result.record, ignoresRenewal)) break;
+    if (result.isDone || !base || !v2Source.isUnchanged(base, result.record, tolerated)) break;
     result = await write(result.record);
   }
   return result;
+}
+
+function toleratedBy(isOverwrite) {
+  return isOverwrite ? TOLERATES.renewal : TOLERATES.nothing;
 }
 
 /** The member adds up the sizes, so one step measures everything and no value is downloaded. */
@@ -213,9 +218,9 @@ export const v2Source = {
   isSame: (a, b) => a?.value === b?.value,
 
   /** Return whether `later` has the value and the TTL of `base`. */
-  isUnchanged(base, later, ignoresRenewal) {
+  isUnchanged(base, later, tolerated) {
     if (!base || !later) return !base && !later;
-    return base.value === later.value && !hasTtlChanged(base, later, ignoresRenewal);
+    return base.value === later.value && !hasTtlChanged(base, later, tolerated);
   },
 
   async hasExpired(key, last) {
@@ -225,7 +230,8 @@ export const v2Source = {
 
   /** `ttl` is seconds as text, or empty for none. If it is null, the remaining TTL is sent again. */
   save(key, value, base, { ttl }, isOverwrite) {
-    return despiteRefreshes(base, ttl === null || isOverwrite, (record) => {
+    const tolerated = ttl === null ? TOLERATES.extension : toleratedBy(isOverwrite);
+    return despiteRefreshes(base, tolerated, (record) => {
       const form = `value=${percentEncode(value)}&ttl=${ttl ?? remainingTtl(record)}`;
       const condition = record ? `prevIndex=${record.revision}` : "prevExist=false";
       return compareAnd("PUT", key, condition, form);
@@ -233,7 +239,7 @@ export const v2Source = {
   },
 
   remove(key, base) {
-    return despiteRefreshes(base, true, (record) =>
+    return despiteRefreshes(base, TOLERATES.extension, (record) =>
       compareAnd("DELETE", key, `prevIndex=${record.revision}`),
     );
   },
@@ -246,7 +252,7 @@ export const v2Source = {
     const stored = await this.readDirectory(path);
     // If a key has taken the name, the update must not set its TTL instead.
     if (!stored.exists) throw new Error("This directory no longer exists.");
-    if (hasTtlChanged(seen, stored, isOverwrite)) return stored;
+    if (hasTtlChanged(seen, stored, toleratedBy(isOverwrite))) return stored;
     await putDirectory(path, ttl, true);
     return null;
   },
@@ -264,6 +270,7 @@ export const v2Source = {
     return {
       exists: Boolean(directory),
       expiresMs: expiryOf(directory?.ttl_ms),
+      ttlMs: directory?.ttl_ms,
       storedExpirationMs: directory?.expiration_ms,
       parentExpiresMs: expiryOf(directory?.parent_ttl_ms),
       entries,

@@ -1,14 +1,15 @@
 // Sends requests to the member under api/, with the user's credentials.
 
 import { Store } from "./store.js";
-import { loginFor, session, setCredentials } from "./session.js";
+import { endSession, loginFor, session } from "./session.js";
 
 // Longer than the member's own request timeout, so that its more specific error arrives first.
 const TIMEOUT_MS = 15000;
 const GRPC_PERMISSION_DENIED = 7;
 export const GRPC_UNAUTHENTICATED = 16;
 const STALE_TOKEN = /invalid auth token|revision of auth store is old/;
-const V2_RAFT_INTERNAL = 300;
+/** The v2 errors whose message is the same for every cause: unauthorized, and Raft's internal one. */
+const V2_VAGUE_ERRORS = [110, 300];
 const NO_QUORUM = /^etcdserver: (request timed out|no leader)/;
 const MESSAGE_LENGTH_MAX = 500;
 const TOO_MANY_REQUESTS = 429;
@@ -101,20 +102,21 @@ function parseResult(text) {
   return result;
 }
 
-/** Returns the message of a JSON error. That of v2's error 300 is the same for every cause. */
+/** Returns the message of a JSON error. */
 function messageOf(body) {
-  const message = body?.errorCode === V2_RAFT_INTERNAL ? body.cause : (body?.message ?? body?.error);
+  const cause = V2_VAGUE_ERRORS.includes(body?.errorCode) ? body.cause : null;
+  const message = cause ?? body?.message ?? body?.error;
   if (!NO_QUORUM.test(message)) return message;
   return `The member cannot reach a quorum, or the cluster is overloaded. See Overview (${message})`;
 }
 
-/** Builds the error for a response, and ends the v3 login if its token was rejected. */
+/** Builds the error for a response, and ends the session if its v3 token was rejected. */
 function rejection(status, text, login) {
   const parsed = parseJson(text);
   const body = parsed?.error?.message ? parsed.error : parsed;
   const message = messageOf(body) ?? describe(status, text);
   if (login && login === session.state.v3 && STALE_TOKEN.test(message)) {
-    setCredentials({ v3: null, isExpired: true });
+    endSession({ isExpired: true });
   }
   return new ApiError(String(message), status, body);
 }

@@ -2,7 +2,7 @@
 
 import { ApiError, GRPC_UNAUTHENTICATED, request, v3 } from "./api.js";
 import { toBase64 } from "./bytes.js";
-import { apisWithoutLogin, session, setCredentials } from "./session.js";
+import { apisWithoutLogin, endSession, session, setCredentials } from "./session.js";
 import { remember } from "./store.js";
 
 /** Logging out waits this long for the cluster to end the v3 token. */
@@ -55,13 +55,21 @@ async function endToken(token) {
   }
 }
 
+/** Ends the session because the v2 password has changed. The v3 token may still be valid. */
+export async function expireSession() {
+  const login = session.state.v3;
+  endSession({ isExpired: true });
+  const hasFailedLogout = Boolean(login) && !(await endToken(login.token));
+  if (hasFailedLogout && session.state.isExpired) session.update({ hasFailedLogout });
+}
+
 /**
  * Logs out and loads the console again. That drops all that the login has loaded or typed, whichever
  * module holds it. So only the user's preferences may go into the browser's storage.
  */
 export async function logOut() {
   const login = session.state.v3;
-  setCredentials({ v3: null, v2: null, isClosing: true });
+  endSession({ isClosing: true });
   history.replaceState(null, "", location.pathname); // The fragment can name a key.
   if (login && !(await endToken(login.token))) remember("sessionStorage", "hasFailedLogout", true);
   location.reload();

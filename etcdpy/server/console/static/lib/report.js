@@ -1,6 +1,7 @@
 // Polls the activity report once a second for the whole page, and accumulates its history.
 
 import { ApiError, request, target } from "./api.js";
+import { expireSession } from "./login.js";
 import { poll, useLoad } from "./polling.js";
 import { hasIdentity, needsLogin, session, setCredentials } from "./session.js";
 import { Store, useStore } from "./store.js";
@@ -74,11 +75,6 @@ async function loadSession(options) {
   if (!info.v3.has_auth && (v3 || isExpired)) setCredentials({ v3: null });
 }
 
-/** The password has changed. Sending it again would cost the member a hash each time. */
-function expireV2Login() {
-  setCredentials({ v2: null, isExpired: true });
-}
-
 async function refresh(signal) {
   const options = { signal, timeoutMs: TIMEOUT_MS };
   const { report: last, history, error: lastError, updatedMs } = reports.state;
@@ -99,12 +95,13 @@ async function refresh(signal) {
     const report = await request(`report?${query}`, options);
     report.advice.push(...report.other_problems);
     if (signal.aborted) return;
-    if (session.state.v2 && report.v2_user === "") return expireV2Login();
+    // The password has changed. Sending it again would cost the member a hash each time.
+    if (session.state.v2 && report.v2_user === "") return void expireSession();
     const merged = mergeHistory(history, report.history ?? []);
     reports.update({ report, history: merged, error: null, updatedMs: Date.now() });
   } catch (error) {
     if (signal.aborted) return;
-    if (error.status === 401 && session.state.v2 && !session.state.v3) return expireV2Login();
+    if (error.status === 401 && session.state.v2 && !session.state.v3) return void expireSession();
     reports.update(error.isDenied ? { ...EMPTY, error } : { error });
   }
 }

@@ -32,6 +32,14 @@ export function setCredentials(changes) {
 }
 
 /**
+ * Drops the credentials of both APIs, so that the next person at this tab inherits neither.
+ * `reason` is {isExpired: true} or {isClosing: true}.
+ */
+export function endSession(reason) {
+  setCredentials({ v3: null, v2: null, isGuest: false, ...reason });
+}
+
+/**
  * Returns the API whose users `api` serves, or null if neither has authentication. An API without
  * authentication serves only the root users of the other one.
  */

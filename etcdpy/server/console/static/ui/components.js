@@ -97,11 +97,12 @@ export function Placeholder() {
 }
 
 export function ErrorState({ error, onRetry }) {
+  const canRetry = onRetry && !error.isDenied;
   return html`
     <${Empty} icon=${error.isDenied ? "lock" : "warn"}
       title=${error.isDenied ? "Permission denied" : "This could not be loaded"}>
       <p role="alert">${displayText(error.message)}</p>
-      ${onRetry && html`<${Button} icon="refresh" onClick=${onRetry}>Try again<//>`}
+      ${canRetry && html`<${Button} icon="refresh" onClick=${onRetry}>Try again<//>`}
     <//>
   `;
 }

@@ -45,9 +45,8 @@ function Banner() {
 
 function Identity({ onLogIn }) {
   const state = useSession();
-  // When one API's login expires, the other's remains, and the user must be able to end it.
-  if (needsLogin(state) && !state.v2 && !state.v3) return null;
-  const canLogIn = !needsLogin(state) && apisWithoutLogin(state).length > 0;
+  if (needsLogin(state)) return null;
+  const canLogIn = apisWithoutLogin(state).length > 0;
   const users = [...new Set([state.v3?.user, state.v2?.user].filter(Boolean))];
   const name = users.join(", ") || state.info?.certificate_name;
   return html`
