@@ -79,6 +79,10 @@ class RolledBackError(FatalError):
     The leader has those entries, so replacing the member loses nothing.
     """
 
+    def __init__(self, finding: str, remedy: str = "") -> None:
+        super().__init__(f"{finding}; {remedy}" if remedy else finding)
+        self.finding = finding
+
 
 class DivergedError(FatalError):
     """The member's state differs from the majority's. Its next start fetches that of a peer."""

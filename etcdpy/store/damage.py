@@ -14,6 +14,10 @@ class DamagedStoreError(FatalError):
     Do not raise this for a failed read, a wrong flag or a newer format: the data may be intact.
     """
 
+    def __init__(self, finding: str) -> None:
+        super().__init__(finding)
+        self.finding = finding  # the message without the remedy that `adding_remedy` appends
+
 
 class RepairKind(StrEnum):
     """What a member has repaired without losing data. The values are labels of a metric."""

@@ -23,6 +23,7 @@ from etcdpy.server.restore.snapshot_file_v3 import (
     KEY_BUCKET,
     SnapshotFileReader,
     check_digest,
+    has_digest,
     revision_of,
 )
 from etcdpy.store.snapshots.file_format import SNAPSHOT_MAGIC
@@ -64,10 +65,10 @@ def locked(path: Path) -> Iterator[None]:
 def _check_hash(path: Path, report: Report) -> None:
     try:
         check_digest(path)
-    except ValueError as error:
+    except ValueError:
         size_bytes = path.stat().st_size
         text = f"its content does not match the SHA-256 hash before offset {size_bytes}"
-        if "missing hash" in str(error):
+        if not has_digest(path):
             text = (
                 f"it ends at offset {size_bytes} without a SHA-256 hash, so it is truncated; for a"
                 " database that was copied from etcd's data directory, use --skip-hash-check"

@@ -93,7 +93,8 @@ class QuarantineHandler:
             # The next start would not know of the quarantine, so it is safer to keep running.
             log.error("%s; do not restart this member in its cluster", error)
         if quarantine.is_rolled_back:
-            self._fail(RolledBackError(describe(quarantine)))
+            reason = _explain(quarantine)
+            self._fail(RolledBackError(reason.cause, reason.remedy))
 
     async def stop(self) -> None:
         """Wait for a write in progress, which must not outlast the directory's lock."""

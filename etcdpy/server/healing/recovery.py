@@ -1,6 +1,6 @@
 """A running member's part in `etcdpy recover`: it surveys the others, and responds to theirs.
 
-    GET /raft/survey/etcdpy    status 200, a `Survivor`
+    GET /raft/survey/etcdpy    status 200, a `Survivor`, and a `Presence` in one more field
 
 `store.markers.recover_files` describes how the command reaches the member, and `recovery_rules`
 decides.
@@ -21,7 +21,8 @@ from etcdpy.cluster.peers.protocol import STATUSES, SURVEY_PATH, Cause
 from etcdpy.consensus.quorum import majority
 from etcdpy.http.exchange import Exchange
 from etcdpy.http.messages import wire
-from etcdpy.server.healing import recovery_rules
+from etcdpy.server.healing import presence, recovery_rules
+from etcdpy.server.healing.presence import Presence
 from etcdpy.server.healing.recovery_rules import Plan, Survey, Survivor
 from etcdpy.server.replica.replica import Replica
 from etcdpy.store.disk.files import OsFiles
@@ -69,6 +70,7 @@ class Surveyor:
         replica: Replica,
         is_diverged: Callable[[], bool],
         compare_backup: CompareBackup | None,
+        describe_presence: Callable[[], Presence | None],
     ) -> None:
         self._name = name
         self._start = replica.initial
@@ -76,13 +78,14 @@ class Surveyor:
         self._transport = replica.transport
         self._is_diverged = is_diverged
         self._compare_backup = compare_backup
+        self._describe_presence = describe_presence
         self._is_behind_backup = False  # as of the offer; a confirmation does not compare again
         self._offer: tuple[str, Plan] | None = None  # the last survey's token and plan
         self._is_recovering = False
 
     def serve(self, exchange: Exchange) -> None:
         """Handle another member's survey."""
-        send_survivor(exchange, self._describe_self())
+        send_survivor(exchange, self._describe_self(), self._describe_presence())
 
     async def watch(self, failed: asyncio.Future[FatalError]) -> None:
         """Reply to the command's requests, until one confirms a recovery and stops the member."""
@@ -194,9 +197,10 @@ class Surveyor:
         return f"{url} responded with status {response.status}"
 
 
-def send_survivor(exchange: Exchange, own: Survivor) -> None:
+def send_survivor(exchange: Exchange, own: Survivor, present: Presence | None = None) -> None:
     """Respond to a survey."""
-    exchange.respond(wire.Response(200, wire.JSON_TYPE, own.encode()))
+    body = own.encode({presence.FIELD: None if present is None else present.to_json()})
+    exchange.respond(wire.Response(200, wire.JSON_TYPE, body))
 
 
 def _find_requests(path: str) -> list[RecoverRequest]:

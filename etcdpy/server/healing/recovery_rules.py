@@ -39,9 +39,9 @@ class Survivor(NamedTuple):
     is_recovering: bool = False  # an operator has confirmed a recovery on it
     connected: tuple[int, ...] = ()  # the IDs of the members that it exchanges messages with
 
-    def encode(self) -> bytes:
-        """Return the response body."""
-        return json.dumps(self._asdict()).encode()
+    def encode(self, others: Mapping[str, object] | None = None) -> bytes:
+        """Return the response body, with any other fields."""
+        return json.dumps({**self._asdict(), **(others or {})}).encode()
 
     @classmethod
     def decode(cls, body: bytes) -> Survivor:

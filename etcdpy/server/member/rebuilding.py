@@ -16,18 +16,22 @@ log = logging.getLogger("etcdpy.etcdserver")
 
 
 async def rebuild(
-    config: Config, data_dir: DataDir, listeners: Listeners, tls: MemberTls, problem: str
+    config: Config,
+    data_dir: DataDir,
+    listeners: Listeners,
+    tls: MemberTls,
+    problem: NoSnapshotError,
 ) -> InitialState:
     """Return the member's state. `problem` is why its own could not be loaded, with the remedy.
 
-    Raises: NoSnapshotError with `problem` if no peer can help; ConfigError; FatalError.
+    Raises: `problem` if no peer can help; ConfigError; FatalError.
     """
     try:
-        detail = await _fetch(config, data_dir, listeners, tls, problem)
+        detail = await _fetch(config, data_dir, listeners, tls, str(problem))
     except NoDonorError as error:
         log.warning("cannot fetch a snapshot from a peer: %s", error)
-        raise NoSnapshotError(problem) from None
-    start = await restart(config, data_dir, tls.dialing)
+        raise problem from None
+    start = await restart(config, data_dir)
     return start._replace(actions=((Action.FETCH_SNAPSHOT, detail),))
 
 

@@ -1,17 +1,20 @@
 """A member's start: whether it resumes, founds a cluster, joins one, restores, waits or exits.
 
-Two pure functions hold the rules. Read them after `evidence`, which defines their terms:
+Pure functions hold the rules. Read them after `evidence`, which defines their terms:
 
-    decision.decide(settings, evidence)  ->  Resume | Found | Join | Restore | Wait | Exit
-    dials.judge_dial(dial, own)          ->  IGNORE | LEARN | REJECT_START | SUSPEND
+    decision.decide(settings, evidence)      ->  a `Decision`, such as Resume, Found or Wait
+    founding.judge_claims(settings, claims)  ->  Admit | Await
+    dials.judge_dial(dial, own)              ->  IGNORE | LEARN | REJECT_START | SUSPEND
+    rivals.judge_rivals(neighbourhood)       ->  Serve | Hold | Stop
 
 `loop.Starter` is the only caller of `decide`. It gathers the evidence, and acts on the verdict:
 
-    directory   what the data directory holds, and which errors a repair can cure
-    flags       the members that the flags or discovery list, and whether this one has run before
-    joiner      with --auto-repair or --join, the peers' responses to a join request
-    backup      whether --backup-url has a backup, and its restore
-    waiting     repeats the decision, while `/livez` passes and `/readyz` gives the reason
+    directory     what the data directory holds, and which errors a repair can cure
+    flags         the members that the flags or discovery list, and whether this one has run before
+    former_peers  with --force-new-cluster, whether another member has been forced first
+    joiner        with --auto-repair or --join, the peers' responses to a join request
+    backup        whether --backup-url has a backup, and its restore
+    waiting       repeats the decision, while `/livez` passes and `/readyz` gives the reason
 
 Found and Join create an empty *store*, which neither votes nor serves until it is *admitted*
 (`member.admission`). It claims its member ID from the other members, and waits without a limit:
@@ -26,6 +29,9 @@ Found and Join create an empty *store*, which neither votes nor serves until it 
 
 If a member knows that ID from another store, or `judge_dial` rejects the start, the store is
 discarded. The member then exits, or with --auto-repair starts again with `Loss.EMPTY`.
+
+A member that is alone in its cluster then serves only while `judge_rivals` allows it
+(`member.other_clusters`).
 
 Nothing here may discard or hide an acknowledged write. Silence proves nothing, so a member without
 proof waits and says why.

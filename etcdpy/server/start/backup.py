@@ -161,6 +161,7 @@ def _admit_as_sole_founder(data_dir: DataDir, diallers: set[str]) -> None:
     """
     if diallers:
         raise ConfigError("a member of an earlier cluster has dialled this one")
-    records = Records(AdmissionState.SOLE_FOUNDER, {})
+    # As after any restore, a --force-new-cluster from an earlier recovery must not act.
+    records = Records(AdmissionState.SOLE_FOUNDER, {}, had_force_flag=True)
     with fatal_on_os_error("record the member's admission in", data_dir.path):
         write_records(data_dir.files, data_dir.path, data_dir.store_id, records)

@@ -22,6 +22,7 @@ from etcdpy.server.start.evidence import (
     Decision,
     Evidence,
     Exit,
+    Force,
     Found,
     Join,
     Restore,
@@ -47,21 +48,35 @@ def decide(settings: Settings, evidence: Evidence) -> Decision:
     """Return what the member does next."""
     if evidence.store is not None:
         return _decide_with_store(settings, evidence.store)
+    if evidence.has_new_store:
+        return Wait(step=Step.INSPECT)
     if settings.repairs_itself:
         return _decide_with_repair(settings, evidence)
     return _decide_without_repair(settings, evidence)
 
 
-def _decide_with_store(settings: Settings, store: Store) -> Resume | Exit:
-    if not (settings.lists_others and store.has_always_been_alone):
+def is_chosen(settings: Settings, store: Store) -> bool:
+    """Return whether the operator has ordered to force the store. No repair then replaces it.
+
+    The flag often stays in the settings, which all members may share, and would then split the
+    cluster that has grown since. So it acts only after a start without it. A forced start records
+    the flag last, so that an interrupted one is repeated.
+    """
+    return settings.has_force_flag and not store.had_force_flag
+
+
+def _decide_with_store(settings: Settings, store: Store) -> Resume | Force | Wait:
+    if not settings.has_force_flag:
         return Resume()
-    if store.other_cluster_url:
-        return Exit(ConfigError(reasons.explain_other_cluster(store)))
-    # Tools that grow a single member write the final list before they add the others.
-    if settings.is_added:
-        return Resume()
-    # As after a first try, each listed member may have such a store, and serve its own cluster.
-    return Exit(ConfigError(reasons.explain_lone_store(store)))
+    if not is_chosen(settings, store):
+        return Resume(reasons.explain_unforced(reasons.HAD_FORCE_FLAG))
+    if store.is_waiting and store.had_force_flag is None:
+        return Resume(reasons.explain_unforced(reasons.HAS_NO_DATA))
+    if store.continuing_url is None:
+        return Wait(step=Step.ASK_PEERS)
+    if store.continuing_url:
+        return Resume(reasons.explain_unforced(reasons.explain_continued(store.continuing_url)))
+    return Force()
 
 
 # A member without --auto-repair and --join. It sends no join requests.

@@ -16,6 +16,7 @@ from enum import Enum, auto
 from typing import Final, NamedTuple
 from urllib.parse import urlsplit
 
+from etcdpy.base.rosters import Kinship, Roster, find_kinship
 from etcdpy.cluster.peers.protocol import Cause, Dial
 from etcdpy.store.markers.peer_records import AdmissionState
 
@@ -131,7 +132,11 @@ def _is_convincing(dial: Dial, own: Own) -> bool:
 
 
 def _expects_other_store(dial: Dial, own: Own) -> bool:
-    return dial.handshake.expected not in (b"", own.store_id)
+    """Compare only the stores, because the callers have weighed the cluster ID and member ID."""
+    own_id = f"{own.member_id:x}"
+    dialled = Roster("", own_id, {own_id: own.store_id.hex()})
+    dialler = Roster("", "", {own_id: dial.handshake.expected.hex()})
+    return find_kinship(dialled, dialler) is Kinship.SEPARATE
 
 
 def _is_own_host(host: str, urls: Iterable[str]) -> bool:

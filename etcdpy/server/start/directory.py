@@ -17,14 +17,12 @@ from etcdpy.base.errors import (
     RolledBackError,
 )
 from etcdpy.base.levels import LATEST
-from etcdpy.consensus.codec import decode_conf_change
-from etcdpy.consensus.messages import EntryKind
 from etcdpy.server.bootstrap.bootstrap import InitialState
-from etcdpy.server.bootstrap.optional import force_new_cluster
 from etcdpy.server.healing.join_protocol import JoinRequest, JoinResponse, Loss
 from etcdpy.server.settings.config import Config
-from etcdpy.server.start import flags, reasons
-from etcdpy.store.damage import DamagedStoreError, describe_remedy
+from etcdpy.server.start import decision, flags, reasons
+from etcdpy.server.start.evidence import Store
+from etcdpy.store.damage import DamagedStoreError
 from etcdpy.store.directory.layout import MEMBER_NAME, Layout, has_store
 from etcdpy.store.disk.files import ROOM_BYTES_MIN, Files
 from etcdpy.store.markers.former_cluster import remember_cluster, remembers_cluster
@@ -32,7 +30,7 @@ from etcdpy.store.markers.peer_records import AdmissionState, read_records
 from etcdpy.store.markers.quarantine_marker import has_conflict
 from etcdpy.store.repair import set_aside
 from etcdpy.tree.lost_stores import label_of
-from etcdpy.tree.stored_membership import bumped_revision, list_members, removals, removed_ids
+from etcdpy.tree.stored_membership import list_members, removals
 
 log = logging.getLogger("etcdpy.etcdserver")
 
@@ -74,11 +72,12 @@ def find_need(
     # A member whose log conflicts with the leader's may hold the only copy of acknowledged writes.
     if loss is None or has_conflict(files, config.data_dir):
         return None
-    if _is_chosen(config, files, start):
+    is_forced = is_chosen(config, files) if start is None else start.is_forced
+    if is_forced:
         return None
     if start is not None and is_removed_by_operator(start):
         return None
-    log_repair(_cause(config, error))
+    log_repair(_cause(error))
     if start is None:
         return Need(loss)
     known = (*list_members(start.tree), *start.remotes)
@@ -100,25 +99,26 @@ def is_removed_by_operator(start: InitialState) -> bool:
     return removals(start.tree).get(start.member_id) == ""
 
 
-def _is_chosen(config: Config, files: Files, start: InitialState | None) -> bool:
-    """Return whether the operator has chosen this store with `--force-new-cluster`."""
-    if start is not None:
-        return start.is_forced
+def is_chosen(config: Config, files: Files) -> bool:
+    """Return `decision.is_chosen` for a store that is not loaded, and may be damaged."""
     layout = layout_of(config)
     if not config.force_new_cluster or not has_store(layout.path):
         return False
     records = read_records(files, layout.path, set_aside.read_store_id(files, layout)).records
-    return not (records and records.had_force_flag)
+    store = Store(None if records is None else records.had_force_flag)
+    return decision.is_chosen(flags.read_settings(config), store)
 
 
-def _cause(config: Config, error: Exception) -> str:
+def _cause(error: Exception) -> str:
     """Return an error's message without its manual remedy, which would interfere with a repair."""
     if isinstance(error, RejectedStoreError):
         return reasons.HAS_RUN
     if isinstance(error, DamagedStoreError):
-        cause = str(error).removesuffix(f"; {describe_remedy(*layout_of(config))}")
-        return f"{cause}; if no quorum is left to replace it, stop it and run 'etcdpy salvage'"
-    return str(error).partition("; ")[0]
+        remedy = "if no quorum is left to replace it, stop it and run 'etcdpy salvage'"
+        return f"{error.finding}; {remedy}"
+    if isinstance(error, RolledBackError):
+        return error.finding
+    return str(error)
 
 
 def layout_of(config: Config) -> Layout:
@@ -126,23 +126,9 @@ def layout_of(config: Config) -> Layout:
     return Layout(normpath(config.data_dir), config.wal_dir and normpath(config.wal_dir))
 
 
-def has_always_been_alone(start: InitialState) -> bool:
-    """Return `Store.has_always_been_alone`. Raises: FatalError on a disk error."""
-    tree = start.tree
-    admission = start.bindings.records.admission
-    if admission not in (AdmissionState.SOLE_FOUNDER, AdmissionState.WAITING):
-        return False
-    if bumped_revision(tree):  # it has restored a backup by itself
-        return False
-    member_ids = removed_ids(tree) | {member.id for member in list_members(tree)}
-    storage = start.storage
-    low = storage.snapshot_meta().index + 1
-    for entry in force_new_cluster.read_log(storage, low, storage.last_index() + 1):
-        if entry.kind == EntryKind.CONF_CHANGE:
-            member_ids.add(decode_conf_change(entry.data).member_id)
-            if len(member_ids) > 1:
-                break
-    return member_ids == {start.member_id}
+def has_other_store(files: Files, layout: Layout, store_id: bytes) -> bool:
+    """Return whether the directory now holds a store other than this one, as after a late mount."""
+    return has_store(layout.path) and set_aside.read_store_id(files, layout) not in (b"", store_id)
 
 
 def shows_cluster(files: Files, layout: Layout) -> bool:

@@ -28,7 +28,7 @@ class Settings(NamedTuple):
     has_join: bool = False
     is_added: bool = False  # --initial-cluster-state=existing, without --join
     is_sole: bool = False  # without --join and discovery, --initial-cluster lists only this member
-    lists_others: bool = False  # without --join, --initial-cluster lists several members
+    has_force_flag: bool = False  # --force-new-cluster
     has_backup_url: bool = False
     if_empty: IfEmpty = IfEmpty.WAIT  # RESTORE is valid only with `has_join` or `is_sole`
     cluster_token: str = ""  # from which founders derive their IDs
@@ -40,14 +40,14 @@ class Settings(NamedTuple):
 
 
 class Store(NamedTuple):
-    """A usable store, after any --force-new-cluster."""
+    """A usable store."""
 
-    path: str
-    # This member has founded it alone and empty. It has never had another member, and has not been
-    # restored, imported, forced or recovered. That is checked only if `lists_others`.
-    has_always_been_alone: bool = False
-    # Only for such a store: a listed peer that runs in another cluster, even alone, or "".
-    other_cluster_url: str = ""
+    # Whether its last start had --force-new-cluster. A restore counts as such a start. It is None
+    # for a copy that lacks the record, and if the start that created the store was interrupted.
+    had_force_flag: bool | None = False
+    is_waiting: bool = False  # it was created empty, and has not been admitted yet
+    # A peer that continues the cluster without this member, or "". None until `Step.ASK_PEERS`.
+    continuing_url: str | None = None
 
 
 class Backup(NamedTuple):
@@ -83,6 +83,7 @@ class Evidence(NamedTuple):
     #
     # So NEW and EMPTY differ only in what the member knows, and only NEW may found a cluster.
     request: JoinRequest = _NO_REQUEST
+    has_new_store: bool = False  # one has appeared during the wait, as after a late mount
     obstacle: str = ""  # why that store must not be replaced without an operator
     full_disk: str = ""  # a directory that has no room for a new store
 
@@ -111,9 +112,15 @@ class Evidence(NamedTuple):
 class Resume(NamedTuple):
     """Run with the store in the data directory. The `initial-*` flags do not change its cluster."""
 
+    warning: str = ""  # why --force-new-cluster has no effect
+
+
+class Force(NamedTuple):
+    """Remove all other members from the store in the data directory, and run with it."""
+
 
 class Found(NamedTuple):
-    """Create an empty store as one of the initial members of a new cluster."""
+    """Create an empty store as one of the initial members. `founding` admits it."""
 
     member_id: int
     members: tuple[Member, ...]
@@ -143,6 +150,8 @@ class Step(Enum):
     PAUSE = auto()  # serve the probes for up to a second, and ask the peers again
     LIST_BACKUP = auto()  # the same, while the backup is listed in the background
     READ_FLAGS = auto()  # find `Evidence.listed`; invalid flags or a failed `is_added` lookup exit
+    ASK_PEERS = auto()  # find `Store.continuing_url`
+    INSPECT = auto()  # begin again with what the data directory holds now
     FORGET_ID = auto()  # ask again, without `request.former_id`
     ASK_FOR_REPLACEMENT = auto()  # ask again, with `Loss.EMPTY`
     AWAIT_OPERATOR = auto()  # serve the probes, and never decide again
@@ -161,4 +170,4 @@ class Exit(NamedTuple):
     error: ConfigError | FatalError
 
 
-type Decision = Resume | Found | Join | Restore | Wait | Exit
+type Decision = Resume | Force | Found | Join | Restore | Wait | Exit

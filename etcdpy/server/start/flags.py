@@ -25,7 +25,7 @@ def read_settings(config: Config) -> Settings:
         has_join=bool(config.join),
         is_added=config.initial_cluster_state == "existing" and not config.join,
         is_sole=list(listed) == [config.name] and not config.join,
-        lists_others=len(listed) > 1 and not config.join,
+        has_force_flag=config.force_new_cluster,
         has_backup_url=bool(config.backup_url),
         if_empty=config.when_empty,
         cluster_token=config.initial_cluster_token,
@@ -64,18 +64,6 @@ async def look_up_existing(config: Config, tls: ClientTls | None) -> Listed:
     member_id = await joining.get_local_id(running, config.name, listed)
     await joining.check_compatible(running, member_id, tls)
     return Listed(member_id, running.members, member_id in running.started_ids, running.id)
-
-
-async def find_other_cluster(config: Config, tls: ClientTls | None) -> str:
-    """Return the URL of a listed peer that runs in a cluster, or "". This member must be alone."""
-    listed = read_initial_cluster(config)
-    urls = [url for name in listed if name != config.name for url in listed[name]]
-    async with PeerClient(tls) as client:
-        clusters = await asyncio.gather(*(joining.find_cluster(client, url) for url in urls))
-    for cluster in clusters:
-        if cluster is not None and cluster.members:  # a waiting store reports no members
-            return cluster.url
-    return ""
 
 
 async def fetch_started_ids(client: PeerClient, urls: Iterable[str]) -> set[int]:

@@ -4,6 +4,7 @@ Disk I/O blocks the event loop, on which nothing else runs yet. No store is writ
 settings and all responses from peers have been validated.
 """
 
+import logging
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
@@ -23,20 +24,25 @@ from etcdpy.server.start.evidence import (
     Decision,
     Evidence,
     Exit,
+    Force,
     Found,
     Join,
     Restore,
+    Resume,
     Step,
     Store,
     Wait,
 )
 from etcdpy.server.start.site import Site
 from etcdpy.store.directory.datadir import DataDir
+from etcdpy.store.markers.peer_records import AdmissionState
 from etcdpy.store.markers.quarantine_marker import find_quarantine
 from etcdpy.store.repair import set_aside
 
 if TYPE_CHECKING:
     from etcdpy.server.start.backup import BackupSource
+
+log = logging.getLogger("etcdpy.etcdserver")
 
 
 class Starter:
@@ -142,6 +148,9 @@ class Starter:
             case Wait(reason, Step.ASK_FOR_REPLACEMENT):
                 directory.log_repair(reason)
                 self._need = Need(Loss.EMPTY)
+            case Wait(_, Step.INSPECT):
+                log.warning("a store has appeared in %s; starting with it", self._layout.path)
+                self._need = None
             case Wait(_, Step.FORGET_ID) if self._need is not None:
                 self._need = self._need._replace(former_id=0)
             case _:
@@ -149,18 +158,31 @@ class Starter:
         return None
 
     async def _resume(self) -> InitialState:
-        start = self._loaded = await self._site.load(self._open())
+        data_dir = self._open()
+        is_chosen = directory.is_chosen(self._config, self._site.files)
+        start = await self._site.load(data_dir, is_chosen=is_chosen)
+        start = self._loaded = await self._force_if_ordered(start)
         bootstrap.log_start(self._config, start)
         quarantine = find_quarantine(start.data_dir) if self._settings.repairs_itself else None
         if quarantine is not None and quarantine.is_rolled_back:
             raise RolledBackError(quarantine.evidence)
-        store = Store(start.data_dir.path)
-        if self._settings.lists_others and directory.has_always_been_alone(start):
-            url = await flags.find_other_cluster(self._config, self._site.tls.dialing)
-            store = store._replace(has_always_been_alone=True, other_cluster_url=url)
+        return start
+
+    async def _force_if_ordered(self, start: InitialState) -> InitialState:
+        records = start.bindings.records
+        store = Store(records.had_force_flag, records.admission is AdmissionState.WAITING)
         decision = decide(self._settings, Evidence(store))
-        if isinstance(decision, Exit):
-            raise decision.error
+        if isinstance(decision, Wait):
+            from etcdpy.server.start import former_peers  # noqa: PLC0415 - optional
+
+            url = await former_peers.find_continuing_url(start, self._site.tls.dialing)
+            decision = decide(self._settings, Evidence(store._replace(continuing_url=url)))
+        if isinstance(decision, Force):
+            return bootstrap.force(self._config, start)
+        assert isinstance(decision, Resume)
+        if decision.warning:
+            log.warning("%s", decision.warning)
+        bootstrap.record_force_flag(start, is_set=self._settings.has_force_flag)
         return start
 
     async def _create(self, decision: Found | Join, store_id: bytes) -> InitialState:

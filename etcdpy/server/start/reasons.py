@@ -6,7 +6,8 @@ from typing import Final
 from etcdpy.base.errors import SAVE_FIRST
 from etcdpy.base.manual import MANUAL
 from etcdpy.server.healing.join_protocol import JoinRequest, Loss
-from etcdpy.server.start.evidence import Responses, Settings, Store
+from etcdpy.server.healing.presence import Presence
+from etcdpy.server.start.evidence import Responses, Settings
 from etcdpy.server.start.responses import list_all_joiners, list_joiners, select_silent
 
 #: How many silent peers a reason names.
@@ -22,11 +23,32 @@ UNFINISHED_REPAIR: Final = (
     "a repair was interrupted while it set this member's old data aside; start the member with"
     " --auto-repair, which finishes the repair"
 )
+HAD_FORCE_FLAG: Final = "this member's previous start had it too, or it has just been restored"
+HAS_NO_DATA: Final = "this member has no data yet"
 SHARED_URL: Final = "two members have the same --initial-advertise-peer-urls; give each its own"
 UNLISTED_REMEDY: Final = (
     "--join does not list the silent machines: if they are retired or permanently lost, keep them"
     " stopped and restart this member, which then no longer waits for them unless --initial-cluster"
     " lists them"
+)
+HAS_MET_KEYS: Final = (
+    "it is a cluster of one that has never had a key, and it has found another cluster with keys at"
+    " an address in its flags"
+)
+_TWO_CLUSTERS: Final = f"see {MANUAL}/runbooks/two-clusters.md"
+_UNRELATED_REMEDY: Final = "if the two are unrelated, remove that address from the flags instead"
+GIVE_WAY_REMEDY: Final = (
+    "stop this member, move its data directory aside, and start it again, after 'etcdctl member"
+    " add' if it is to join a running cluster without --join; to run it by itself instead, list no"
+    f" other member in its flags; {_TWO_CLUSTERS}"
+)
+EMPTY_RIVAL_REMEDY: Final = (
+    "if that cluster does not stop by itself within seconds, stop its members and move their data"
+    f" directories aside; {_TWO_CLUSTERS}"
+)
+CHOOSE_REMEDY: Final = (
+    "choose one: stop the other, save its keys with 'etcdpy salvage' and move its data directory"
+    f" aside, and then restart both; {_UNRELATED_REMEDY}; {_TWO_CLUSTERS}"
 )
 _SAVE_REMEDY: Final = "restore a backup, or save what the disks hold with 'etcdpy salvage'"
 _REPLACE_REMEDY: Final = (
@@ -35,30 +57,44 @@ _REPLACE_REMEDY: Final = (
 )
 
 
-def explain_lone_store(store: Store) -> str:
-    """The flags describe a new cluster of several, and the store one that has always been alone."""
+def explain_unforced(objection: str) -> str:
+    """The member was not forced. The text says how to order that."""
     return (
-        f"{_describe_lone(store)}; to keep that data, list only this member or set"
-        " --initial-cluster-state=existing, and add the others, which must be empty, with 'etcdctl"
-        f" member add'; only to found the listed cluster without that data, move {store.path}"
-        f" aside; see {MANUAL}/guides/members.md"
+        f"--force-new-cluster has no effect, because {objection}; this member keeps its peers. To"
+        " force a new cluster, stop all members, start it once without the flag"
+        " (ETCD_FORCE_NEW_CLUSTER), and then with it;"
+        f" see {MANUAL}/runbooks/recover-quorum.md#force-a-new-cluster"
     )
 
 
-def explain_other_cluster(store: Store) -> str:
-    """A store has always been alone, and a listed peer runs in another cluster."""
-    return (
-        f"{_describe_lone(store)}, and {store.other_cluster_url} belongs to another cluster;"
-        " to keep this member's data, list only this member; only to join that cluster without that"
-        f" data, move {store.path} aside and add this member there with 'etcdctl member add';"
-        f" see {MANUAL}/guides/members.md"
-    )
+def explain_continued(url: str) -> str:
+    """A former peer has been forced or recovered first."""
+    return f"the member at {url} continues the cluster without this one"
 
 
-def _describe_lone(store: Store) -> str:
+def explain_rival(url: str, own: Presence, rival: Presence) -> str:
+    """A single member has found another cluster. The text says which of them has keys."""
+    match own.has_had_keys, rival.has_had_keys:
+        case True, True:
+            keys = "both have had keys"
+        case True, False:
+            keys = "only this member has had keys"
+        case False, True:
+            keys = "only that cluster has had keys"
+        case False, False:
+            keys = "neither has had a key"
+        case True, None:  # for a neighbour with release 2.1
+            keys = "this member has had keys, as that cluster may have"
+        case _:  # for a neighbour with release 2.1
+            keys = "this member has never had a key"
+    return f"it is a cluster of one, but {url} in its flags belongs to another cluster, and {keys}"
+
+
+def explain_pending(urls: Iterable[str]) -> str:
+    """A single member without keys waits for addresses at which another cluster may be starting."""
     return (
-        f"--initial-cluster lists several members, but {store.path} holds a cluster that has only"
-        " ever had this member"
+        "it is a cluster of one that has never had a key, and first waits for"
+        f" {', '.join(urls)}, where a member with keys may be starting"
     )
 
 

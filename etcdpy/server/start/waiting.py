@@ -16,7 +16,7 @@ from etcdpy.server.healing.listening import serving
 from etcdpy.server.healing.waiting_server import Waiting
 from etcdpy.server.settings.backup_url import find_founding_error
 from etcdpy.server.settings.config import Config
-from etcdpy.server.start import directory, flags
+from etcdpy.server.start import directory, flags, founding
 from etcdpy.server.start.decision import decide
 from etcdpy.server.start.evidence import (
     Decision,
@@ -30,6 +30,7 @@ from etcdpy.server.start.evidence import (
 )
 from etcdpy.server.start.joiner import Joiner
 from etcdpy.server.start.site import Site
+from etcdpy.store.repair.set_aside import read_store_id
 
 if TYPE_CHECKING:
     from etcdpy.server.start.backup import BackupSource
@@ -60,6 +61,7 @@ class WaitingRoom:
         self._site = site
         self._backup = backup
         self._layout = directory.layout_of(config)
+        self._old_store_id = read_store_id(site.files, self._layout)
         self._joiner: Joiner | None = None
         self._listed_urls: list[str] = []  # of the other initial members, if there is no joiner
         self._diallers: tuple[str, ...] = ()
@@ -124,7 +126,7 @@ class WaitingRoom:
         loop = running_loop()
         joiner = self._joiner
         knows_peers = bool(joiner.urls if joiner else self._listed_urls)
-        must_listen = self._settings.has_join or not knows_peers
+        must_listen = founding.listens_before_store(self._settings, knows_peers=knows_peers)
         listened_s = loop.time() + (self._site.listen_s if must_listen else 0.0)
         delay_s = RETRY_MIN_S
         while True:
@@ -159,7 +161,9 @@ class WaitingRoom:
             evidence = await self._joiner.ask(client, evidence)
         if self._backup is not None:
             evidence = evidence._replace(backup=self._backup.describe())
+        files = self._site.files
         return evidence._replace(
+            has_new_store=directory.has_other_store(files, self._layout, self._old_store_id),
             diallers=self._diallers,
             has_listened=has_waited and not self._has_new_dialler,
             backup_url_error=find_founding_error(self._config.backup_url),

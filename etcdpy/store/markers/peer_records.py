@@ -1,7 +1,7 @@
 """The file in which a member records its peers' store IDs, and whether it has been admitted.
 
-It also holds the member's own peer URLs, as its flag last gave them, and whether its last start had
-`--force-new-cluster`.
+It also holds the member's own peer URLs, as its flag last gave them, whether its last start had
+`--force-new-cluster`, and whether it has given way to another cluster.
 
 The file is replaced atomically, and holds the same line twice: a checksum, a space and JSON. One
 damaged copy therefore loses nothing. The JSON names the store that wrote it, so a file that a reset
@@ -55,6 +55,8 @@ class Records(NamedTuple):
     address: Address = Address()
     # If true, `--force-new-cluster` has no effect. None if no start has recorded it.
     had_force_flag: bool | None = None
+    # As a single member without keys, it has found a cluster with keys; see `server.start.rivals`.
+    has_met_keys: bool = False
 
 
 class FoundRecords(NamedTuple):
@@ -68,7 +70,11 @@ def write_records(files: Files, data_path: str, store_id: bytes, records: Record
     """Atomically and durably replace the file in a data directory. Raises: OSError."""
     stores = {f"{member_id:x}": store.hex() for member_id, store in records.stores.items()}
     content = {"id": store_id.hex(), "standing": records.admission, "stores": stores}
-    flags = {"address": records.address, "had_force_flag": records.had_force_flag}
+    flags = {
+        "address": records.address,
+        "had_force_flag": records.had_force_flag,
+        "has_met_keys": records.has_met_keys,
+    }
     text = json.dumps(content | flags)
     path = join(data_path, PEERS_NAME)
     write_whole(files, path, 2 * _with_checksum(text.encode()))
@@ -98,7 +104,9 @@ def read_records(files: Files, data_path: str, store_id: bytes) -> FoundRecords:
         stores = {int(key, 16): bytes.fromhex(store) for key, store in content["stores"].items()}
         address = Address(*map(tuple, content.get("address", ())))
         admission = AdmissionState(content["standing"])
-        records = Records(admission, stores, address, content.get("had_force_flag"))
+        had_force_flag = content.get("had_force_flag")
+        has_met_keys = content.get("has_met_keys", False)
+        records = Records(admission, stores, address, had_force_flag, has_met_keys)
         return FoundRecords(records, is_damaged=data != 2 * line)
     return FoundRecords(None, is_damaged=True)
 

@@ -1,5 +1,7 @@
 """`--force-new-cluster` acts once, and a member that was forced protects its data."""
 
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -7,9 +9,10 @@ import pytest
 from etcdpy import Client
 from tests.harness.cluster import Cluster
 from tests.harness.deadlines import DEADLINE_S
-from tests.harness.healing import NO_LINGER, TIMERS, wipe
+from tests.harness.healing import KEYS, NO_LINGER, TIMERS, keys_of, wipe, write_keys
 from tests.harness.process import ROOT, Kind, Member
 from tests.harness.releases import PREVIOUS, unpack_release
+from tests.harness.shipping import wait_until_shipped
 
 pytestmark = pytest.mark.slow
 
@@ -121,3 +124,46 @@ def test_a_forced_member_never_advises_deleting_its_data(
         log = a.wait_for_log("the member has been permanently removed from the cluster")
         assert "must be removed" not in log
         assert "may hold the only copy" in log
+
+
+@pytest.mark.slow
+def test_a_flag_that_stays_does_not_force_an_automatic_restore(tmp_path: Path) -> None:
+    with Cluster(Kind.ETCDPY, tmp_path, 1, f"--backup-url={tmp_path / 'backup'}") as cluster:
+        (member,) = cluster.start().members
+        write_keys(member)
+        wait_until_shipped([member], DEADLINE_S)
+        wipe(member)
+        member.options += ("--if-empty=restore", FORCE)
+        assert keys_of(member.start()) == KEYS
+        assert IGNORED in member.log_text()
+        assert FORCED not in member.log_text()
+
+
+#: Asks the peer URL in its argument while aiohttp's import takes longer than the request may.
+SLOW_IMPORT = """
+import asyncio, sys, time
+from etcdpy.cluster.peers.client import PeerClient
+from etcdpy.server.bootstrap import joining
+
+class SlowFinder:
+    def find_spec(self, name, *_):
+        if name == "aiohttp":
+            time.sleep(joining.BOOTSTRAP_TIMEOUT_S)
+
+async def ask():
+    async with PeerClient(None) as client:
+        print(len((await joining.find_cluster(client, sys.argv[1])).members))
+
+assert "aiohttp" not in sys.modules
+sys.meta_path.insert(0, SlowFinder())
+joining.BOOTSTRAP_TIMEOUT_S = 5.0
+asyncio.run(ask())
+"""
+
+
+@pytest.mark.slow
+def test_a_slow_import_does_not_hide_a_running_peer(tmp_path: Path) -> None:
+    with Member(Kind.ETCDPY, tmp_path).start() as peer:
+        command = [sys.executable, "-c", SLOW_IMPORT, peer.peer_url]
+        asked = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+        assert asked.stdout == "1\n", asked.stderr

@@ -1,9 +1,15 @@
-"""A member whose store has always been alone exits if the flags make it part of another cluster."""
+"""Single members whose flags list each other never serve as separate clusters."""
+
+import shutil
+import threading
+from contextlib import ExitStack, contextmanager
+from itertools import product
 
 import pytest
 
-from tests.harness.cluster import Cluster
+from tests.harness.cluster import Cluster, ClusterMember
 from tests.harness.deadlines import DEADLINE_S
+from tests.harness.dns import NameServer
 from tests.harness.healing import (
     KEYS,
     keys_of,
@@ -16,110 +22,258 @@ from tests.harness.healing import (
 from tests.harness.ports import free_port
 from tests.harness.process import Kind
 from tests.harness.releases import PREVIOUS, unpack_release
-from tests.harness.shipping import wait_until_shipped
 
-ALONE = "holds a cluster that has only ever had this member"
-WARNING = "--initial-cluster has no effect"
+pytestmark = pytest.mark.slow
 
-
-def list_another(member):
-    member.stop()
-    member.peers = [f"{member.name}={member.peer_url}", f"other=http://127.0.0.1:{free_port()}"]
-
-
-def check_exits(member):
-    member.launch()
-    assert member.wait_exit(DEADLINE_S) == 1
-    assert ALONE in member.log_text()
-
-
-def check_starts(member):
-    list_another(member)
-    assert keys_of(member.start()) == KEYS
-    member.wait_for_log(WARNING)
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize(
-    "options", [(), ("--auto-repair", "--snapshot-count=1")], ids=["log", "snapshot"]
+QUICK = {
+    "etcdpy.server.member.other_clusters.SINGLE_INTERVAL_S": 0.1,
+    "etcdpy.server.start.rivals.GRACE_S": 0,
+}
+LISTINGS = ("new", "existing", "join", "name")
+#: The pasts of two stores. Equal names stand for copies of one disk.
+PAIRS = (
+    ("keys", "empty"),
+    ("empty", "other empty"),
+    ("keys", "keys"),
+    ("expired lock", "empty"),
+    ("restored", "shrunk"),
+    ("forced", "previous release"),
 )
-def test_three_members_that_ran_alone_exit_and_then_form_one_cluster(tmp_path, options):
-    with Cluster(Kind.ETCDPY, tmp_path, 3, *options) as cluster:
-        first, *others = cluster.members
-        sources = first.sources
-        first.sources = unpack_release(PREVIOUS)
-        for member in cluster.members:
-            member.peers = [f"{member.name}={member.peer_url}"]
-        cluster.restart()
-        write_keys(first)
-        first.sources = sources
-        for member in cluster.members:
-            member.stop()
-            member.peers = [f"{one.name}={one.peer_url}" for one in cluster.members]
-            check_exits(member)
+ORDERS = ("together", "first one first", "second one first")
 
-        first.peers = [f"{first.name}={first.peer_url}"]
-        cluster.members = [first]
-        cluster.removed = others
-        cluster.restart()
+
+def list_cases():
+    """Return all combinations. CI runs two for each pair of pasts, with other flags and orders."""
+    cases = []
+    for listing, pair, order in product(LISTINGS, PAIRS, ORDERS):
+        number = PAIRS.index(pair)
+        chosen = {
+            (LISTINGS[number % 4], "together"),
+            (LISTINGS[(number + 2) % 4], ORDERS[1 + number // 2 % 2]),
+        }
+        marks = () if (listing, order) in chosen else pytest.mark.soak
+        name = f"{listing}-{' and '.join(pair)}-{order}"
+        cases.append(pytest.param(listing, pair, order, marks=marks, id=name))
+    return cases
+
+
+def put(member):
+    response = member.try_request("PUT", "/v2/keys/lock", {"value": member.name})
+    return response is not None and response.status < 300
+
+
+@pytest.fixture(scope="module")
+def stores(tmp_path_factory):
+    """Return a data directory by its past. All have the same cluster ID and member ID."""
+    with Cluster(Kind.ETCDPY, tmp_path_factory.mktemp("stores"), 1) as cluster:
+        (member,) = cluster.members
+        member.peers = [f"{member.name}={member.peer_url}"]
+
+        def find(past):
+            path = cluster.directory / past
+            if not path.exists():
+                live_through(cluster, past)
+                member.data_dir.rename(path)
+            return path
+
+        yield find
+
+
+def live_through(cluster, past):
+    (member,) = cluster.members
+    sources = member.sources
+    if past == "previous release":
+        member.sources = unpack_release(PREVIOUS)
+    member.start()
+    if past == "expired lock":
+        assert put(member)
+        assert member.request("DELETE", "/v2/keys/lock").status == 200
+    elif "empty" not in past:
+        write_keys(member)
+    if past == "restored":
+        restore(member, save_snapshot(member, cluster.directory / "snapshot"))
+    elif past == "forced":
+        member.stop()
+        member.options += ("--force-new-cluster",)
+        member.start()
+    elif past == "shrunk":
         cluster.identify()
-        cluster.restart([cluster.add()])
-        assert [keys_of(member) for member in cluster.members] == 2 * [KEYS]
+        cluster.restart([second := cluster.add()])
+        cluster.remove(second, through=[member])
+        second.kill()
+    if member.is_running:
+        member.stop()
+    member.sources = sources
+    member.options = cluster.options
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("options", [(), ("--auto-repair",)], ids=["plain", "auto-repair"])
-def test_a_single_member_grows_after_a_restart_with_the_final_list(tmp_path, options):
+class Machine(ClusterMember):
+    """A member with its own address, so that all can have the peer port of one DNS name."""
+
+    @property
+    def host(self):
+        return f"127.0.0.{1 + int(self.name[1:])}"
+
+    @property
+    def peer_url(self):
+        return f"http://{self.host}:{self.peer_port}"
+
+
+@contextmanager
+def listing_each_other(directory, listing, data_dirs):
+    """Yield a stopped member for a copy of each data directory."""
+    port = free_port()
+    with ExitStack() as stack:
+        members = []
+        for number, data_dir in enumerate(data_dirs, 1):
+            name = f"m{number}"
+            member = stack.enter_context(Machine(Kind.ETCDPY, directory / name, name=name))
+            shutil.copytree(data_dir, member.data_dir)
+            member.peer_port = port
+            member.shortcuts |= QUICK
+            members.append(member)
+        if listing == "name":
+            names = stack.enter_context(NameServer(directory))
+            names.private("true")  # skips the test without the right to mount
+            names.add("etcd.test", "A", *(member.host for member in members))
+        for member in members:
+            if listing == "name":
+                member.resolv_conf = names.resolv_conf
+                member.options += (f"--join=http://etcd.test:{port}", "--cluster-size=3")
+            elif listing == "join":
+                member.options += (f"--join={','.join(one.peer_url for one in members)}",)
+                member.options += ("--cluster-size=3",)
+            else:
+                member.peers = [f"{one.name}={one.peer_url}" for one in members]
+                member.state = listing
+        yield members
+
+
+@contextmanager
+def writing(members):
+    """Write to each member without a pause. Yield whether each write has succeeded, by name."""
+    outcomes = {member.name: [] for member in members}
+    is_over = threading.Event()
+
+    def keep_writing(member):
+        while not is_over.wait(0.005):
+            outcomes[member.name].append(put(member))
+
+    threads = [threading.Thread(target=keep_writing, args=(member,)) for member in members]
+    for thread in threads:
+        thread.start()
+    try:
+        yield outcomes
+    finally:
+        is_over.set()
+        for thread in threads:
+            thread.join()
+
+
+@pytest.mark.parametrize(("listing", "pasts", "order"), list_cases())
+def test_only_the_one_store_with_keys_serves(tmp_path, stores, listing, pasts, order):
+    with listing_each_other(tmp_path, listing, map(stores, pasts)) as members:
+        holders = [one for one, past in zip(members, pasts, strict=True) if "empty" not in past]
+        finding = ("neither has had a key", "only that cluster has had", "both have had")
+        stopped = [one for one in members if holders != [one]]
+        if order == "together":
+            for member in members:
+                member.shortcuts["etcdpy.server.start.rivals.GRACE_S"] = DEADLINE_S
+                member.launch()
+            with writing(members) as outcomes:
+                for member in stopped:
+                    wait_for_reason(member, finding[len(holders)])
+            assert sum(any(succeeded) for succeeded in outcomes.values()) <= 1
+        else:
+            early, late = members if order == "first one first" else reversed(members)
+            early.start()
+            late.launch()
+            for member in stopped:
+                wait_for_reason(member, finding[len(holders)])
+        assert not any(map(put, stopped))
+        if len(holders) == 1:
+            holders[0].wait_ready()
+            assert put(holders[0])
+
+
+def test_an_empty_store_does_not_take_over_and_joins_once_it_is_moved_aside(tmp_path, stores):
+    with listing_each_other(tmp_path, "join", map(stores, ("keys", "empty"))) as (holder, empty):
+        holder.start()
+        empty.launch()
+        wait_for_reason(empty, "only that cluster has had keys")
+        for member in (holder, empty):
+            member.stop()
+        empty.launch()
+        wait_for_reason(empty, "it has found another cluster with keys")
+        assert keys_of(holder.start()) == KEYS
+
+        empty.stop()
+        empty.data_dir.rename(tmp_path / "aside")
+        assert keys_of(empty.start()) == KEYS
+
+
+def test_a_member_stops_beside_a_lone_store_with_the_previous_release(tmp_path, stores):
+    data_dirs = map(stores, ("keys", "previous release"))
+    with listing_each_other(tmp_path, "join", data_dirs) as (member, neighbour):
+        member.start()
+        neighbour.sources = unpack_release(PREVIOUS)
+        neighbour.start()
+        wait_for_reason(member, f"{neighbour.peer_url} in its flags belongs to another cluster")
+
+
+def test_a_member_that_is_listed_at_another_of_its_addresses_serves(tmp_path):
+    with Cluster(Kind.ETCDPY, tmp_path, 1, links=True) as cluster:
+        (member,) = cluster.start().members
+        write_keys(member)
+        member.stop()
+        # The link is a proxy, which leads to the member's own port.
+        member.peers = [*member.peers, f"direct={member.peer_url}"]
+        assert keys_of(member.start()) == KEYS
+
+
+@pytest.mark.parametrize(
+    ("state", "options"), [("new", ()), ("existing", ("--auto-repair",))], ids=["new", "existing"]
+)
+def test_a_single_member_with_the_final_list_grows_to_three_without_a_failed_write(
+    tmp_path, state, options
+):
     with Cluster(Kind.ETCDPY, tmp_path, 1, *options) as cluster:
         (first,) = cluster.start().members
         write_keys(first)
-        first.state = "existing"
-        check_starts(first)
-
-        second = cluster.add()
         first.stop()
-        first.peers = second.peers
-        cluster.restart()
-        assert [keys_of(member) for member in cluster.members] == 2 * [KEYS]
+        others = [cluster.prepare(), cluster.prepare()]
+        first.peers = [f"{one.name}={one.peer_url}" for one in (first, *others)]
+        first.state = state
+        first.shortcuts |= QUICK
+        first.start()
+        with writing([first]) as outcomes:
+            for member in others:
+                add_through_learner(cluster, member)
+        assert set(outcomes[first.name]) == {True}
+        assert [keys_of(member) for member in cluster.members] == 3 * [KEYS]
 
 
-@pytest.mark.slow
-def test_an_added_member_does_not_serve_the_store_of_its_first_try(tmp_path):
+def add_through_learner(cluster, member):
+    first = cluster.members[:1]
+    learner = {"peerURLs": [member.peer_url], "isLearner": True}
+    added = cluster.request_any("POST", "/v3/cluster/member/add", learner, through=first)
+    cluster.configure_join(member, through=first)
+    cluster.restart([member])
+    promotion = {"ID": added.json()["member"]["ID"]}
+    cluster.request_any("POST", "/v3/cluster/member/promote", promotion, through=first)
+
+
+def test_an_added_member_does_not_serve_the_store_of_its_first_try(tmp_path, stores):
     with Cluster(Kind.ETCDPY, tmp_path, 1) as cluster:
         (first,) = cluster.start().members
         write_keys(first)
         second = cluster.add()
-        peers = second.peers
-        second.peers = [f"{second.name}={second.peer_url}"]
-        second.state = "new"
+        shutil.copytree(stores("empty"), second.data_dir)
         second.launch()
-        second.wait_ready()
-        second.stop()
-
-        second.peers = peers
-        second.state = "existing"
-        check_exits(second)
-        assert f"{first.peer_url} belongs to another cluster" in second.log_text()
+        wait_for_reason(second, f"{first.peer_url} in its flags belongs to another cluster")
         wipe(second)
         cluster.restart()
         assert keys_of(second) == KEYS
-
-
-def test_only_one_lone_store_serves_if_all_have_the_state_existing(tmp_path):
-    with Cluster(Kind.ETCDPY, tmp_path, 2) as cluster:
-        first, second = cluster.members
-        for member in cluster.members:
-            member.peers = [f"{member.name}={member.peer_url}"]
-        cluster.restart()
-        write_keys(first)
-        for member in cluster.members:
-            member.stop()
-            member.peers = [f"{one.name}={one.peer_url}" for one in cluster.members]
-            member.state = "existing"
-
-        assert keys_of(first.start()) == KEYS
-        check_exits(second)
-        assert f"{first.peer_url} belongs to another cluster" in second.log_text()
 
 
 def test_a_single_member_starts_beside_an_empty_one_that_waits_to_found_a_cluster(tmp_path):
@@ -132,46 +286,23 @@ def test_a_single_member_starts_beside_an_empty_one_that_waits_to_found_a_cluste
             member.peers = [f"{one.name}={one.peer_url}" for one in cluster.members]
         second.launch()
         wait_for_reason(second, "too few other")
-
-        first.state = "existing"
         assert keys_of(first.start()) == KEYS
 
 
-def test_a_forced_store_starts(tmp_path):
-    with Cluster(Kind.ETCDPY, tmp_path, 1) as cluster:
-        (member,) = cluster.start().members
-        write_keys(member)
-        list_another(member)
-        check_exits(member)
-        member.options += ("--force-new-cluster",)
-        member.start()
-        member.options = cluster.options
-        check_starts(member)
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("is_automatic", [False, True])
-def test_a_restored_store_starts(tmp_path, is_automatic):
-    with Cluster(Kind.ETCDPY, tmp_path, 1, f"--backup-url={tmp_path / 'backup'}") as cluster:
-        (member,) = cluster.start().members
-        write_keys(member)
-        if is_automatic:
-            wait_until_shipped([member], DEADLINE_S)
-            wipe(member)
-            member.options += ("--if-empty=restore",)
-        else:
-            restore(member, save_snapshot(member, tmp_path / "snapshot"))
-        member.start()
-        member.options = cluster.options
-        check_starts(member)
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("options", [(), ("--snapshot-count=1",)], ids=["log", "snapshot"])
-def test_a_shrunk_store_starts(tmp_path, options):
-    with Cluster(Kind.ETCDPY, tmp_path, 1, *options) as cluster:
-        (member,) = cluster.start().members
-        cluster.restart([second := cluster.add()])
-        cluster.remove(second, through=[member])
-        write_keys(member)
-        check_starts(member)
+@pytest.mark.parametrize("is_previous", [False, True], ids=["this release", "previous release"])
+def test_a_cluster_that_shrinks_to_one_keeps_serving_beside_the_removed_member(
+    tmp_path, is_previous
+):
+    with Cluster(Kind.ETCDPY, tmp_path, 3, "--strict-reconfig-check=false") as cluster:
+        first, second, absent = cluster.members
+        first.shortcuts |= QUICK | {"etcdpy.server.member.other_clusters.INTERVAL_S": 0.1}
+        if is_previous:
+            second.sources = absent.sources = unpack_release(PREVIOUS)
+        cluster.start()
+        write_keys(first)
+        absent.stop()
+        cluster.remove(absent, through=[first])
+        cluster.remove(second, through=[first])
+        absent.launch()
+        assert [member.wait_exit() for member in (second, absent)] == [0, 0]
+        assert put(first)

@@ -43,6 +43,7 @@ def admitter_of(monkeypatch, rounds):
     transport.dialer.post_claim = post_claim
     monkeypatch.setattr(admission, "read_founders", lambda *_: FOUNDERS)
     monkeypatch.setattr(admission, "abandon", replica.abandon)
+    monkeypatch.setattr(admission.directory, "has_other_store", lambda *_: False)
     return admission.Admitter(Config(), replica, Mock(members=())), replica
 
 

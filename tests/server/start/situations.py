@@ -8,7 +8,6 @@ from etcdpy.server.start.evidence import (
     Listed,
     Settings,
     Step,
-    Store,
     Wait,
 )
 from tests.server.healing.views import CLUSTER_ID, VOTERS, request_of, url_of
@@ -20,10 +19,10 @@ DOWN = "connection refused"
 PLAIN = Settings()
 SOLE = Settings(is_sole=True)
 ADDED = Settings(is_added=True)
+FORCE = Settings(has_force_flag=True)
 REPAIR = Settings(repairs_itself=True)
 JOIN = Settings(repairs_itself=True, has_join=True)
 
-LONE_STORE = Store("/d", has_always_been_alone=True)
 NO_BACKUP = Backup("/b", is_checked=True, is_current=True)
 BACKUP = NO_BACKUP._replace(exists=True)
 UNREADABLE = NO_BACKUP._replace(problem="cannot check")

@@ -11,6 +11,7 @@ from etcdpy.server.start.evidence import (
     Backup,
     Evidence,
     Exit,
+    Force,
     Found,
     Join,
     Restore,
@@ -31,11 +32,11 @@ from tests.server.start.situations import (
     DNS_NAME,
     DOWN,
     FINAL,
+    FORCE,
     HAS_RUN,
     INVITATION,
     JOIN,
     LISTED,
-    LONE_STORE,
     NO_BACKUP,
     NO_LEADER,
     PLAIN,
@@ -63,20 +64,21 @@ PAGE = ROOT / "docs/internals/healing.md"
 #: By row: its cases. Each has the settings, the evidence, and either the exact decision or a
 #: pattern for its representation.
 ROWS = {
-    "Always alone": [
-        (PLAIN._replace(lists_others=True), Evidence(LONE_STORE), "state=existing"),
-        (REPAIR._replace(lists_others=True), Evidence(LONE_STORE), "state=existing"),
-        (
-            ADDED._replace(lists_others=True),
-            Evidence(LONE_STORE._replace(other_cluster_url=URLS[1])),
-            "belongs to another cluster.* move /d aside",
-        ),
+    "Forced": [
+        (FORCE, Evidence(Store(continuing_url="")), "Force"),
+        (FORCE, Evidence(Store(None, continuing_url="")), "Force"),
+        (FORCE, Evidence(Store(is_waiting=True, continuing_url="")), "Force"),
     ],
     "Usable store": [
-        (SOLE, Evidence(LONE_STORE), "Resume"),
-        (RESTORING, Evidence(LONE_STORE), "Resume"),
-        (ADDED._replace(lists_others=True), Evidence(LONE_STORE), "Resume"),
-        (PLAIN._replace(lists_others=True), Evidence(Store("/d")), "Resume"),
+        (PLAIN, Evidence(Store()), Resume()),
+        (RESTORING, Evidence(Store(had_force_flag=True)), Resume()),
+        (FORCE, Evidence(Store(had_force_flag=True)), "previous start had it too"),
+        (FORCE, Evidence(Store(None, is_waiting=True)), "has no data yet"),
+        (FORCE, Evidence(Store(continuing_url=URLS[1])), f"{URLS[1]} continues the cluster"),
+    ],
+    "Late mount": [
+        (settings, seen(ACCEPTED, has_new_store=True), Wait(step=Step.INSPECT))
+        for settings in (PLAIN, JOIN)
     ],
     "Unfinished repair": [(ADDED, seen(request=lost(Loss.DAMAGED)), "start .* --auto-repair")],
     "Conflicting log": [
@@ -230,7 +232,7 @@ ROWS = {
 
 def read_table():
     """Return the class of each row's decision, by the row's name."""
-    kinds = {kind.__name__: kind for kind in (Resume, Found, Join, Restore, Wait, Exit)}
+    kinds = {kind.__name__: kind for kind in (Resume, Force, Found, Join, Restore, Wait, Exit)}
     section = PAGE.read_text().partition("\n## The decision\n")[2].partition("\n#")[0]
     rows = re.findall(r"^\| ([^|]+) \|.*\| `(\w+)`[^|]*\|$", section, re.MULTILINE)
     return {name: kinds[kind] for name, kind in rows}
@@ -252,6 +254,8 @@ def check_row(name):
 def check_lookups():
     for settings in (PLAIN, ADDED, REPAIR):
         assert decision.decide(settings, seen(DOWN)) == READ_FLAGS
+    assert decision.decide(FORCE, Evidence(Store())) == Wait(step=Step.ASK_PEERS)
+    assert not decision.is_chosen(PLAIN, Store())
 
 
 def check_memory():

@@ -15,6 +15,8 @@ A seed is of one of three kinds, and is followed by a short run of `failovers`:
 - `past` first gives the cluster a past of an operator's `procedures`.
 - `stalls`, for a seed that is divisible by three, tests locks, leases and retries.
 
+Every fourth seed is also followed by a run of `lone_stores`.
+
 Half of the seeds also have `v2_clients`, and half of those have wrong `clocks`. A fifth of the
 seeds that test repairs run with `passwords`. Each of these modules begins with its rules and their
 exceptions, as do `ledger`, `advice` and `lasting`. In all seeds, no member may log an exception.

@@ -2,6 +2,7 @@
 
 python -m tests.simulation.whole --seeds 1000          seeds 0 to 999, each with its failovers
 python -m tests.simulation.whole --seeds 200 --clocks  the first 200 seeds with clock faults
+python -m tests.simulation.whole --seeds 200 --lone    stores that ran alone, and list each other
 python -m tests.simulation.whole --time 600            as many seeds as fit into ten minutes
 python -m tests.simulation.whole --enumerate           every state and start order of three members
 python -m tests.simulation.whole 42 --trace            one seed, with the logs of all members
@@ -71,6 +72,7 @@ def _parse_arguments() -> argparse.Namespace:
     parser.add_argument("--first", type=int, default=0, help="the first of them")
     parser.add_argument("--clocks", action="store_true", help="only seeds with clock faults")
     parser.add_argument("--lasting", action="store_true", help="faults that last ten minutes")
+    parser.add_argument("--lone", action="store_true", help="only the seeds' lone stores")
     parser.add_argument("--failovers", action="store_true", help="only the seeds' failovers")
     parser.add_argument("--enumerate", action="store_true", help="run the cases, between seeds")
     parser.add_argument("--time", type=float, default=float("inf"), help="start no run after it")
@@ -94,6 +96,8 @@ def _list_names(options: argparse.Namespace):
         seeds = islice(seeds, options.seeds or (0 if cases else 20))
     if options.lasting:
         return (f"lasting-{seed}" for seed in seeds)
+    if options.lone:
+        return (f"lone-{seed}" for seed in seeds)
     if options.failovers:
         return (f"failover-{seed}" for seed in seeds)
     return _interleave(seeds, cases)
@@ -104,6 +108,8 @@ def _interleave(seeds: Iterable[int], cases: list[str]) -> Iterator[str]:
         if seed is not None:
             yield str(seed)
             yield f"failover-{seed}"
+            if seed % 4 == 3:
+                yield f"lone-{seed}"
         if case is not None:
             yield case
 
@@ -113,12 +119,13 @@ def _report(results: list[runner.Result], took_s: float) -> None:
     failed = [result.name for result in results if result.violation]
     seed_count = sum(result.name.removeprefix("lasting-").isdigit() for result in results)
     failover_count = sum(result.name.startswith("failover-") for result in results)
-    case_count = len(results) - seed_count - failover_count
+    lone_count = sum(result.name.startswith("lone-") for result in results)
+    case_count = len(results) - seed_count - failover_count - lone_count
     virtual_s, cpu_s = (sum(getattr(one, f) for one in results) for f in ("virtual_s", "cpu_s"))
     print(", ".join(f"{act}: {number}" for act, number in sorted(counts.items())))
     print(
         f"{seed_count} seeds, {case_count} cases, {failover_count} runs of failovers,"
-        f" {len(failed)} failures in {took_s:.0f} s;"
+        f" {lone_count} of lone stores, {len(failed)} failures in {took_s:.0f} s;"
         f" {virtual_s:.0f} virtual seconds in {cpu_s:.0f} s of CPU time"
     )
     if failed:

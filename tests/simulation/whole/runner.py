@@ -19,6 +19,7 @@ from tests.simulation.whole import (
     directed,
     failovers,
     lasting,
+    lone_stores,
     past,
     product,
     scenarios,
@@ -121,6 +122,8 @@ def _run(name: str, is_traced: bool) -> Result:
             scenario = _find_kind(seed).run_seed(seed)
         elif name.startswith("failover-"):
             scenario = failovers.run_seed(int(name.removeprefix("failover-")))
+        elif name.startswith("lone-"):
+            scenario = lone_stores.run_seed(int(name.removeprefix("lone-")))
         elif name.startswith("lasting-"):
             scenario = lasting.run_seed(int(name.removeprefix("lasting-")))
         else:

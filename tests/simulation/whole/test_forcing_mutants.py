@@ -6,11 +6,10 @@ import pytest
 
 from tests.simulation.whole.launch import BROKEN, simulate
 
-#: No start finds the record of the one before it.
+#: No start heeds the record of the one before it.
 FORGETFUL = """
-from etcdpy.server.bootstrap import bootstrap
-from etcdpy.store.markers.peer_records import FoundRecords
-bootstrap.read_records = lambda *_: FoundRecords(None)
+from etcdpy.server.start import decision
+decision.is_chosen = lambda settings, _: settings.has_force_flag
 """
 
 

@@ -169,7 +169,7 @@ def test_two_clusters_with_equal_ids_are_told_apart(tmp_path):
 def test_another_cluster_at_an_address_in_join_is_critical(tmp_path):
     with HealingCluster(tmp_path, 3, size=3) as cluster:
         for member in cluster.members:
-            member.constants["etcdpy.server.healing.other_clusters.INTERVAL_S"] = 0.2
+            member.constants["etcdpy.server.member.other_clusters.INTERVAL_S"] = 0.2
         first, *others = cluster.start().members
         options = first.options
         for member in cluster.members:
