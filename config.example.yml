@@ -340,8 +340,9 @@ join: ''
 # (from 1 to 9; required with --join)
 cluster-size: 0
 
-# File with a secret that members must know to join or to replace themselves. Without it or
-# --peer-client-cert-auth, only members on loopback may join.
+# File with a secret that members must know to join or to replace themselves. Without it, a cluster
+# with authentication requires root's password. Any other admits only members on loopback, or with a
+# certificate that --peer-client-cert-auth verifies.
 join-token-file: ''
 
 # What members do if none of them has data but --backup-url has a backup: `wait` for an operator,

@@ -1,4 +1,7 @@
-"""Decides whether authentication makes the peer port require proofs (`cluster.peers.proofs`)."""
+"""Decides whether authentication makes the peer port require proofs (`cluster.peers.proofs`).
+
+A verified certificate is no substitute, because applications often have one from the same CA.
+"""
 
 from etcdpy.base.go.urls import TLS_SCHEMES
 from etcdpy.mvcc.machine import KVStateMachine
@@ -22,7 +25,8 @@ class PeerGuard:
         self._has_root_password = config.has_root_password
         has_ca = config.peer_client_cert_auth or bool(config.peer_trusted_ca_file)
         schemes = {url.partition("://")[0] for url in config.listen_peer_urls}
-        self._verifies_peers = has_ca and schemes.issubset(TLS_SCHEMES)
+        #: Whether only a process with a certificate reaches the peer port.
+        self.verifies_peers = has_ca and schemes.issubset(TLS_SCHEMES)
         hard_state, _ = start.storage.initial_state()
         # Before the first election, the log has only the entries that add the initial members.
         has_seen_election = hard_state.term > 1
@@ -30,8 +34,6 @@ class PeerGuard:
 
     def is_on(self, applied_index: int, *, has_guarded_peer: bool) -> bool:
         """Return whether the port is guarded: authentication is enabled, or may turn out to be."""
-        if self._verifies_peers:
-            return False
         if self._has_root_password or self._policy.mode() != OPEN:
             return True
         # After a restart, the entry that enables authentication may not have been replayed yet.

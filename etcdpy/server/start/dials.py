@@ -51,8 +51,8 @@ class Own(NamedTuple):
     is_young: bool  # this process has created or restored the store less than `YOUNG_S` ago
     is_automatic: bool  # it has --auto-repair, --join or --if-empty=restore
     has_token: bool  # --join-token-file
-    requires_proof: bool  # its peer port does, because of a token, a peer CA or authentication
-    trusts_addresses: bool  # of those, it has only authentication
+    requires_proof: bool  # its peer port does, and does not verify certificates
+    trusts_addresses: bool  # it has authentication, but no token
     # The seconds since each remembered member of another cluster first dialled, by member ID.
     # The caller forgets a member at the end of `PERSISTENCE_S`.
     diallers_s: Mapping[int, float]
