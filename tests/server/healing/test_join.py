@@ -254,6 +254,8 @@ def test_a_repair_with_mutual_tls_and_authentication(tmp_path):
             client.auth.enable()
         before = {one.id for one in attempt(lambda client: client.members.list(), **root)}
         wipe(member)
+        (tmp_path / "password").write_text("secret")
+        member.options += (f"--root-password-file={tmp_path / 'password'}",)
         member.launch()
         assert attempt(lambda client: client.get("key"), **root).value == b"value"
         after = attempt(lambda client: client.members.list(), **root)

@@ -13,7 +13,7 @@ from tests.harness.healing import HealingCluster, wait_for_reason, wipe
 from tests.harness.process import ROOT, Kind, wait_until
 from tests.harness.releases import PREVIOUS, unpack_release
 from tests.harness.secure import Files
-from tests.server.healing.test_peer_guard import (
+from tests.server.healing.passwords import (
     PASSWORD,
     enable_auth,
     password_flag,

@@ -18,11 +18,18 @@ from tests.harness.cluster import Cluster, ClusterMember, request_json
 from tests.harness.deadlines import DEADLINE_S
 from tests.harness.healing import HealingCluster, restore, wait_for_reason, wipe
 from tests.harness.process import Kind, wait_until
+from tests.server.healing.passwords import (
+    PASSWORD,
+    VALUE,
+    enable_auth,
+    password_flag,
+    wait_for_value,
+    without_password,
+    write_value,
+)
 from tests.server.healing.strangers import listening, secrets_of, send
 
-PASSWORD = "first password"
 ROOT = f"--user=root:{PASSWORD}"
-VALUE = "confidential"
 SOURCES = ("file", "v2", "v3")
 
 # etcdctl leaves its sockets to the end of the process.
@@ -30,42 +37,6 @@ pytestmark = [
     pytest.mark.slow,
     pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning"),
 ]
-
-
-def password_flag(directory: Path, password: str = PASSWORD) -> str:
-    path = directory / password.replace(" ", "-")
-    path.write_text(password)
-    return f"--root-password-file={path}"
-
-
-def without_password(member: ClusterMember) -> None:
-    member.options = tuple(flag for flag in member.options if "--root-password-file" not in flag)
-
-
-def enable_auth(member: ClusterMember, source: str) -> None:
-    if source == "v2":
-        root = {"user": "root", "password": PASSWORD}
-        assert http(member, "PUT", "/v2/auth/users/root", root).status == 201
-        assert http(member, "PUT", "/v2/auth/enable").status == 200
-    elif source == "v3":
-        succeed(member, "user", "add", f"root:{PASSWORD}")
-        succeed(member, "auth", "enable")
-
-
-def write_value(member: ClusterMember) -> None:
-    path = f"/v2/keys/secret?value={VALUE}"
-    assert http(member, "PUT", path, None, basic(f"root:{PASSWORD}")).status in (200, 201)
-
-
-def wait_for_value(member: ClusterMember, password: str = PASSWORD) -> None:
-    def has_value() -> bool:
-        ready = member.probe("/readyz")
-        if ready is None or ready.status != 200:
-            return False
-        response = http(member, "GET", "/v2/keys/secret", None, basic(f"root:{password}"))
-        return VALUE.encode() in response.body
-
-    wait_until(has_value, DEADLINE_S, f"{member.name} has the value")
 
 
 def list_ids(member: ClusterMember) -> set[int]:
