@@ -22,7 +22,17 @@ download() (  # prints the response's index; exits with 100 if the directory doe
         *) exit 1 ;;
     esac
     [ -z "$(tail -c 1 "$file.new")" ] || { echo 'mirror.sh: the listing is cut off' >&2; exit 1; }
+    [ -s "$file.new" ] || check_empty
 )
+check_empty() {  # for a neighbour with release 2.1, which lists a missing directory as an empty one
+    v2_try "/keys$directory?recursive=true"
+    case $v2_status:$v2_body in
+        200:*'"value":'*) exit 1 ;;  # list it again, because it may have just been created
+        200:*) ;;
+        404:*) exit 100 ;;
+        *) v2_report; exit 1 ;;
+    esac
+}
 replace() {
     mode='=rw'  # less the umask
     if [ -e "$file" ]; then

@@ -10,6 +10,7 @@ import pytest
 
 from tests.examples.reader import DEADLINE_S, MARKS, Reader, machine, reader
 from tests.harness.process import wait_until
+from tests.harness.releases import PREVIOUS, unpack_release
 
 __all__ = ["machine", "reader"]  # fixtures
 
@@ -95,6 +96,19 @@ def test_a_missing_directory_does_not_empty_a_file(reader: Reader) -> None:
     reader.put("/d/b", "2")
     mirror.wait_for("b=2\n")
     assert mirror.output() == f"{complaint}reloaded\na=1\n{complaint}reloaded\nb=2\n"
+
+
+@pytest.mark.slow
+def test_a_member_of_the_previous_release_does_not_empty_a_file(machine: Reader) -> None:
+    sources = shlex.quote(str(unpack_release(PREVIOUS)))
+    machine.serve(f"PYTHONPATH={sources} exec python -m etcdpy")
+    (machine.directory / "file").write_text("precious\n")
+    machine.cron("mirror.sh /d file").wait_for("does not exist")
+    assert machine.read("file") == "precious\n"
+    machine.put("/d/sub/a", "1")
+    machine.wait_for_file("file", "sub/a=1\n")
+    machine.curl("-f $raw/d/sub/a -XDELETE")
+    machine.wait_for_file("file", "")
 
 
 @pytest.mark.slow
