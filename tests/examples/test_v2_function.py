@@ -1,8 +1,11 @@
 """The function `v2` of `v2.sh` prints a value exactly, and the reason for an error on stderr."""
 
+import os
+import select
+
 import pytest
 
-from tests.examples.reader import MARKS, Reader, machine, reader
+from tests.examples.reader import DEADLINE_S, MARKS, Reader, machine, reader
 
 __all__ = ["machine", "reader"]  # fixtures
 
@@ -42,6 +45,13 @@ def test_a_stream_is_not_held_back(reader: Reader) -> None:
     index = reader.put("/k", "first")
     watch = f"/keys/k?wait=true&stream=true&waitIndex={index}"
     reader.cron(f". v2.sh; v2 '{watch}' -N -m 600").wait_for('"first"')
+    # On a terminal, curl prints each line without -N.
+    (reader.scripts / "stream").write_text(f". './my bin/v2.sh'; v2 '{watch}' -m 600")
+    terminal = reader.terminal("sh", "stream")
+    shown = b""
+    while b'"first"' not in shown:
+        assert select.select([terminal], [], [], DEADLINE_S)[0], shown
+        shown += os.read(terminal, 4096)
 
 
 def test_a_file_outlasts_a_member_that_is_down(machine: Reader) -> None:
