@@ -6,6 +6,7 @@ Unlike a file, a backup has all hidden keys, so those that it lacks are removed 
 import os
 import re
 import sys
+from collections import Counter
 from collections.abc import Iterable
 from typing import Final
 
@@ -15,6 +16,7 @@ from etcdpy.cli.etcdctl.errors import CtlError
 from etcdpy.cli.etcdctl.v2.batches import Batches
 from etcdpy.cli.etcdctl.v2.client import RequestError
 from etcdpy.cli.etcdctl.v2.tree_changes import (
+    Listing,
     Nodes,
     NotEmptyError,
     find_held,
@@ -30,6 +32,7 @@ from etcdpy.server.restore.continuous.extracting import V2Node
 
 #: Matches each byte of a decoded name or value that is not valid UTF-8.
 INVALID_BYTE: Final = re.compile("[\udc80-\udcff]")
+_OK: Final = 200
 
 
 class NewerNodes:
@@ -39,39 +42,52 @@ class NewerNodes:
         self._batches = batches
         self._report = report
         self._pruning = plan_pruning(Nodes(), Nodes(), set(), None)
+        #: The listed names of newer nodes that look like a node of the source.
+        self._lookalikes = list[bytes]()
+        self._unlisted: bytes | None = None  # the hidden keys, if the server did not list them
 
     def find(self, path: str, saved: Iterable[V2Node]) -> None:
         """Compare the cluster's nodes at and below a path with those of the source."""
         wanted = Nodes()
+        invalid_nodes = list[V2Node]()
         for node in saved:
             name = _listed_name_of(node)
             wanted[name] = KeyValue(key=name, lease=1 if node.expires_ns else 0)
-        current = self._read(path)
+            if not is_text(name):
+                invalid_nodes.append(node)
+        top = os.fsencode(path.rstrip("/"))
+        listing = self._read(top)
+        if listing is None:
+            return
+        current = listing.nodes
+        if not listing.has_hidden and top not in current:
+            self._unlisted = top + b"/_*"
+        unexplained = Counter(listing.invalid_names) - self._count_stored(invalid_nodes)
+        self._lookalikes = [name for name in unexplained.elements() if name in wanted]
         # Only --overwrite can take the TTL from a directory, and so from the keys in it.
         held = find_held(current, wanted if self._report.overwrites else Nodes())
         locks = {name for name in current if is_in_locks(name)}
         self._pruning = plan_pruning(current, wanted, held | locks, None)
 
-    def _read(self, path: str) -> Nodes:
-        prunes = self._report.prunes
+    def _read(self, top: bytes) -> Listing | None:
         try:
-            top = os.fsencode(path.rstrip("/"))
-            listing = read_tree(self._batches.client, top, wants_hidden=True)
+            return read_tree(self._batches.client, top, wants_hidden=True)
         except (CtlError, RequestError) as error:
-            if prunes:
+            if self._report.prunes:
                 raise
             # A listing that is too deep or too slow must not keep the old keys from returning.
             print(f"Warning: newer keys cannot be listed: {error}", file=sys.stderr)
-            return Nodes()
-        if listing is None:
-            return Nodes()
-        if prunes and not listing.has_hidden and top not in listing.nodes:
-            print(
-                "Warning: the server did not list hidden keys, whose names begin with _,"
-                " so --prune leaves them",
-                file=sys.stderr,
-            )
-        return listing.nodes
+            return None
+
+    def _count_stored(self, nodes: list[V2Node]) -> Counter[bytes]:
+        """Count those of the source's nodes that the cluster has, by their listed names."""
+        counts = Counter[bytes]()
+        for batch in self._batches.split(nodes):
+            responses = self._batches.read([node.path for node in batch])
+            for node, response in zip(batch, responses, strict=True):
+                if response.status == _OK:
+                    counts[_listed_name_of(node)] += 1
+        return counts
 
     def makes_room_for(self, path: str) -> bool:
         """Return whether `remove_obstacles` removes a node of the other type from this path."""
@@ -85,7 +101,8 @@ class NewerNodes:
         """Add the newer nodes to the diff."""
         report = self._report
         pruning = self._pruning
-        for name in sorted(change.key for change in (*pruning.first, *pruning.last)):
+        names = [change.key for change in (*pruning.first, *pruning.last)]
+        for name in sorted(names + self._lookalikes):
             if not report.prunes:
                 report.keep_newer(name, Spared.UNPRUNED)
             elif is_text(name):
@@ -97,6 +114,8 @@ class NewerNodes:
                 report.keep_newer(name, Spared.EXPIRING)
             elif not is_directory(name):
                 report.keep_newer(name, Spared.LOCK)
+        if self._unlisted and report.prunes:
+            report.skip(self._unlisted, Skip.UNLISTED)
 
     def remove_obstacles(self) -> None:
         """With `--prune`, remove the keys that are where a directory was, and the reverse."""

@@ -39,6 +39,8 @@ class Listing(NamedTuple):
     nodes: Nodes
     store_index: int
     has_hidden: bool  # whether the server has listed the hidden nodes too
+    #: A name for each node whose own is not UTF-8. Of those that look alike, `nodes` has one.
+    invalid_names: list[bytes]
 
 
 class Plan(NamedTuple):
@@ -90,13 +92,16 @@ def read_tree(client: Client, path: bytes, *, wants_hidden: bool = False) -> Lis
     if result is None:
         return None
     nodes = Nodes()
+    invalid_names = list[bytes]()
     left = [result["node"]]
     while left:
         fields = left.pop()
         left += fields.get("nodes") or ()
         if (node := _node_of(client, fields)).key != b"/":
             nodes[node.key] = node
-    return Listing(nodes, int(result["index"]), result.get("hidden") is True)
+        if not is_text(node.key):
+            invalid_names.append(node.key)
+    return Listing(nodes, int(result["index"]), result.get("hidden") is True, invalid_names)
 
 
 def _find_nodes(batches: Batches, names: list[bytes]) -> Nodes:

@@ -64,7 +64,7 @@ def export(invocation: Invocation) -> None:
             )
     client = _client(invocation)
     needs_hidden = not invocation.options.is_on("without-other-hidden-keys")
-    nodes, index, has_hidden = _read_existing(client, path, wants_hidden=needs_hidden)
+    nodes, index, has_hidden, _ = _read_existing(client, path, wants_hidden=needs_hidden)
     is_key = path in nodes  # a directory's name in `nodes` ends with a slash
     if needs_hidden and not (has_hidden or is_key):
         raise CtlError(_CANNOT_LIST_HIDDEN)

@@ -22,15 +22,30 @@ def snapshot(tmp_path_factory):
 
 
 @pytest.mark.parametrize("target_kind", list(Kind))
-def test_hidden_keys_are_pruned_or_else_a_warning_says_so(target_kind, snapshot, tmp_path):
+def test_hidden_keys_are_pruned_or_else_the_command_fails(target_kind, snapshot, tmp_path):
     with Member(target_kind, tmp_path) as target:
         ctl = OurCtl(target.start())
         for name in ("port", "newer", "_hidden"):
             ctl("set", f"/app/{name}", "new")
         done = ctl.run("restore", "/app", "--from", snapshot, "--overwrite", "--prune")
-        assert (done.code, ctl("ls", "/app")) == (0, "/app/port\n")
+        assert (ctl("ls", "/app"), ctl("get", "/app/port")) == ("/app/port\n", "old\n")
         has_stayed = ctl.run("get", "/app/_hidden").code == 0
         assert has_stayed == ("did not list hidden keys" in done.err) == (target_kind is Kind.ETCD)
+        assert done.code == (1 if has_stayed else 0)
+
+
+def test_a_newer_name_is_told_from_an_old_one_that_is_listed_alike(tmp_path):
+    with Member(Kind.ETCDPY, tmp_path) as member:
+        ctl = OurCtl(member.start())
+        member.request("PUT", "/v2/keys/app/gr%FCn", {"value": "old"})
+        words = ("restore", "/app", "--from", save(Etcdctl(member), tmp_path), "--overwrite")
+        assert ctl.run(*words, "--prune").code == 0
+        member.request("PUT", "/v2/keys/app/gr%F6n", {"value": "new"})
+        for _ in ("beside the old key", "in its place"):
+            assert "did not exist then" in ctl.run(*words, "--dry-run").out
+            done = ctl.run(*words, "--prune")
+            assert (done.code, "not UTF-8" in done.err) == (1, True)
+            assert member.request("DELETE", "/v2/keys/app/gr%FCn").status == 200
 
 
 def test_a_failed_listing_stops_only_a_restore_with_prune(ctl, snapshot, monkeypatch):
