@@ -114,7 +114,7 @@ class Client(KvMethods):
 
         Calls and watches in progress continue. If no member has a usable URL, nothing changes.
         A sync never switches between `https://` and `http://`, and accepts `localhost` URLs only
-        if the client was given a local endpoint.
+        if the client already uses one that the responding member advertises.
         """
         return finish(self._sync.sync(timeout))
 

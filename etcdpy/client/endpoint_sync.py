@@ -5,14 +5,15 @@ import math
 import os
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
-from ipaddress import ip_address
 
 from etcdpy.base.system.real_clock import monotonic
-from etcdpy.client.admin.member_calls import Member, list_members
+from etcdpy.client.admin.member_calls import read_member_list
+from etcdpy.client.core.loopback import is_local, is_responder_local
 from etcdpy.client.runtime import Runtime
 from etcdpy.client.settings import Settings
 from etcdpy.exceptions import ClientClosedError
 from etcdpy.http.grpc.endpoints import Endpoint
+from etcdpy.pb.messages.cluster import Member
 
 log = logging.getLogger("etcdpy.client")
 
@@ -33,11 +34,11 @@ class EndpointSync:
 
     async def sync(self, timeout: float | None) -> tuple[str, ...]:
         """Replace the endpoints, unless no member has a usable URL. Raises: Error."""
-        members = await self._runtime.run(list_members(serializable=False), timeout)
+        response = await self._runtime.run(read_member_list(), timeout)
         has_tls = self._settings.tls is not None
         given = [Endpoint.parse(text, has_tls=has_tls) for text in self._settings.endpoints]
-        urls = usable_urls(members, given)
         balancer = self._runtime.balancer
+        urls = usable_urls(response.members, given, is_responder_local(response, balancer.listed))
         if not urls:
             log.warning("keeping the current endpoints: no member advertises a usable client URL")
         elif set(urls) != set(balancer.listed):
@@ -84,29 +85,20 @@ class EndpointSync:
         await self._runtime.join(math.inf)
 
 
-def usable_urls(members: Iterable[Member], given: Sequence[Endpoint]) -> list[str]:
+def usable_urls(
+    members: Iterable[Member], given: Sequence[Endpoint], may_be_local: bool
+) -> list[str]:
     """Return the URLs of the voting members that can replace the endpoints `given` by the user.
 
-    A client that used only TLS never gets a URL without it, nor the other way round. A member with
-    the default of `localhost` is reachable only for a client on its own machine.
+    A client that used only TLS never gets a URL without it, nor the other way round.
     """
     kinds = {endpoint.is_tls for endpoint in given}
-    may_be_local = any(map(_is_local, given))
     urls = []
     for member in members:
-        if member.is_learner:
+        if member.isLearner:
             continue
-        for url in member.client_urls:
+        for url in member.clientURLs:
             with suppress(ValueError):
-                endpoint = Endpoint.parse(url)
-                if endpoint.is_tls in kinds and (may_be_local or not _is_local(endpoint)):
+                if Endpoint.parse(url).is_tls in kinds and (may_be_local or not is_local(url)):
                     urls.append(url)
     return urls
-
-
-def _is_local(endpoint: Endpoint) -> bool:
-    try:
-        address = ip_address(endpoint.host)
-    except ValueError:
-        return endpoint.server_name == "localhost"
-    return address.is_loopback or address.is_unspecified

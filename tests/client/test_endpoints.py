@@ -11,6 +11,7 @@ import etcdpy
 from etcdpy.client.endpoint_sync import usable_urls
 from etcdpy.client.environment import arguments_from_env
 from etcdpy.http.grpc.endpoints import Endpoint
+from etcdpy.pb.messages.cluster import Member
 from tests.cli.etcdctl.in_process import run
 from tests.harness.cluster import Cluster
 from tests.harness.deadlines import DEADLINE_S
@@ -118,13 +119,10 @@ def test_an_invalid_sync_interval_is_rejected(connect, interval):
 
 def test_a_sync_skips_urls_that_the_client_must_not_or_cannot_use():
     urls = ("https://a:1", "http://a:2", "https://localhost:1", "https://0.0.0.0:1", "ftp://a:3")
-    members = [
-        etcdpy.Member(1, "", (), urls, False),
-        etcdpy.Member(2, "", (), ("https://b:1",), True),
-    ]
-    assert usable_urls(members, [Endpoint.parse("https://c:1")]) == ["https://a:1"]
-    assert usable_urls(members, [Endpoint.parse("http://c:1")]) == ["http://a:2"]
-    assert "https://localhost:1" in usable_urls(members, [Endpoint.parse("https://[::1]:1")])
+    members = [Member(clientURLs=urls), Member(clientURLs=["https://b:1"], isLearner=True)]
+    assert usable_urls(members, [Endpoint.parse("https://c:1")], False) == ["https://a:1"]
+    assert usable_urls(members, [Endpoint.parse("http://c:1")], False) == ["http://a:2"]
+    assert "https://localhost:1" in usable_urls(members, [Endpoint.parse("https://[::1]:1")], True)
 
 
 def test_a_sync_does_not_disturb_a_watch(server, connect, prefix):

@@ -30,6 +30,7 @@ from etcdpy.base.system.watchdog import watched
 from etcdpy.base.tasks import spawn_restarting
 from etcdpy.cli.serve.memory_keeper import with_kept_memory
 from etcdpy.client.core.aio import AsyncChannel
+from etcdpy.client.core.loopback import is_local, is_responder_local
 from etcdpy.client.core.options import ChannelOptions
 from etcdpy.http.grpc.keepalive import KeepaliveParams
 from etcdpy.http.grpc.server import STREAMS_MAX, GrpcConfig, GrpcLimits
@@ -37,8 +38,8 @@ from etcdpy.http.sockets.acceptor import Listener
 from etcdpy.http.sockets.listeners import close_listeners, listen_tcp, open_listeners
 from etcdpy.http.tls.contexts import ClientTls, ServerTls
 from etcdpy.http.tls.settings import TlsError, TlsSettings
-from etcdpy.pb import rpc_pb2
 from etcdpy.pb.errors import USER_EMPTY
+from etcdpy.pb.messages.cluster import MemberListResponse
 from etcdpy.server.member.servers import complete_services
 from etcdpy.server.monitoring.metrics.exposition import render
 from etcdpy.server.proxy.domain import discover_endpoints
@@ -210,14 +211,18 @@ async def _sync_endpoints(members: AsyncChannel, interval_s: float) -> None:
         await asyncio.sleep(interval_s)
         response = await members.call("/etcdserverpb.Cluster/MemberList", b"", timeout_s=interval_s)
         if response.status.is_ok:
-            listed_members = rpc_pb2.MemberListResponse.FromString(response.message).members
+            listed = MemberListResponse.read(response.message)
+            may_be_local = is_responder_local(listed, members.endpoints)
             urls = [
                 url
-                for member in listed_members
+                for member in listed.members
                 if not member.isLearner
                 for url in member.clientURLs
+                if may_be_local or not is_local(url)
             ]
-            if urls:
+            if not urls:
+                log.warning("keeping the current endpoints: no member advertises a usable URL")
+            else:
                 try:
                     await members.replace(urls)
                 except ValueError as error:

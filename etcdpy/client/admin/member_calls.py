@@ -44,6 +44,12 @@ def list_members(*, serializable: bool) -> Call[list[Member]]:
     return Call(_SERVICE + "MemberList", request.encode(), decode)
 
 
+def read_member_list() -> Call[cluster.MemberListResponse]:
+    """List the members, with the header that says which of them has responded."""
+    request = cluster.MemberListRequest(linearizable=True)
+    return Call(_SERVICE + "MemberList", request.encode(), cluster.MemberListResponse.read)
+
+
 def add(peer_urls: str | Sequence[str], *, learner: bool) -> Call[Member]:
     """Add a member."""
 

@@ -5,6 +5,7 @@ The Python clients, etcdctl, the gRPC proxy and v3 discovery are all built on it
 The policy modules make every decision. They do no I/O and take the time as an argument:
 
     balancer     which endpoint to use, and in which order to dial when there is none
+    loopback     whether to follow a member list to `localhost`
     retry        whether a failed call or stream is tried again, and after which pause
     credentials  the auth token, and when to log in again
     watches      the revision at which each watch resumes

@@ -20,9 +20,12 @@ from etcdpy.cli.etcdctl.errors import INTERRUPTED, CtlError
 from etcdpy.cli.etcdctl.v2.client import Client, RequestError, V2Request, read_json
 from etcdpy.cli.etcdctl.v2.flags import reject_surplus
 from etcdpy.cli.etcdctl.v2.invocation import Invocation
+from etcdpy.client.core.loopback import is_local, is_reached_locally
 
 _JSON = "application/json"
 _HEALTH_INTERVAL_S = 10
+_MEMBERS = V2Request("GET", "/v2/members")
+_CLUSTER_ID = "x-etcd-cluster-id"
 
 Member = Mapping[str, Any]
 
@@ -132,12 +135,18 @@ def health(invocation: Invocation) -> int:
         signal.signal(signal.SIGINT, lambda *_: os._exit(0))
     client = invocation.unsynced_client
     try:
-        members = read_json(client.send(V2Request("GET", "/v2/members")).body)["members"]
+        response = client.send(_MEMBERS)
+        members = read_json(response.body)["members"]
     except RequestError:
         print("cluster may be unhealthy: failed to list members")
         raise
+    if len(members) == 1:  # with the default settings, every such cluster has the same ID
+        urls = members[0]["clientURLs"]
+        if any(map(is_local, urls)) and not is_reached_locally(urls, client.endpoints):
+            members[0]["clientURLs"] = list(client.endpoints)
+    cluster_id = response.headers.get(_CLUSTER_ID)
     while True:
-        healthy = [_is_healthy(client, member) for member in members]
+        healthy = [_is_healthy(client, member, cluster_id) for member in members]
         if all(healthy):
             state = "healthy"
         elif any(healthy):
@@ -151,7 +160,7 @@ def health(invocation: Invocation) -> int:
         time.sleep(_HEALTH_INTERVAL_S)
 
 
-def _is_healthy(client: Client, member: Member) -> bool:
+def _is_healthy(client: Client, member: Member, cluster_id: str | None) -> bool:
     """Try a member's client URLs until one reports its health; print and return the result."""
     name = f"member {member['id']}"
     urls = member["clientURLs"]
@@ -160,6 +169,11 @@ def _is_healthy(client: Client, member: Member) -> bool:
         return False
     for url in urls:
         try:
+            if is_local(url) and not is_reached_locally([url], client.endpoints):
+                found_id = client.send_to(url, _MEMBERS).headers.get(_CLUSTER_ID)
+                if found_id and cluster_id and found_id != cluster_id:
+                    print(f"failed to check the health of {name} on {url}: it is another cluster's")
+                    continue
             body = client.send_to(url, V2Request("GET", "/health")).body
             reported_health = json.loads(body)["health"]
         except (HttpError, ValueError, LookupError, TypeError) as error:

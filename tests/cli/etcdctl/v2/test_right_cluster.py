@@ -3,8 +3,8 @@
 import pytest
 
 from etcdpy.cli.etcdctl.v2 import invocation
-from etcdpy.cli.etcdctl.v2.client import is_local
 from etcdpy.cli.etcdctl.v2.etcdctl import main
+from etcdpy.client.core.loopback import is_local
 from tests.cli.etcdctl.in_process import run
 from tests.harness.process import Kind, Member
 

@@ -186,10 +186,15 @@ def test_a_silent_client_is_pinged_and_disconnected(member: Member, tmp_path: Pa
 @pytest.mark.soak
 def test_endpoints_follow_the_member_list(member: Member, tmp_path: Path) -> None:
     """The first endpoint has an untrusted certificate and serves no keys."""
-    listed = rpc_pb2.MemberListResponse(members=[rpc_pb2.Member(clientURLs=[member.client_url])])
+
+    def list_members(_: bytes) -> list[rpc_pb2.MemberListResponse]:
+        responder = rpc_pb2.Member(clientURLs=[first.client_url], isLearner=True)
+        voter = rpc_pb2.Member(ID=1, clientURLs=[member.client_url])
+        return [rpc_pb2.MemberListResponse(members=[responder, voter])]
+
     flags = ("--insecure-skip-tls-verify", "--endpoints-auto-sync-interval=200ms")
     with (
-        scripted({"Cluster/MemberList": [listed]}, Files.make(tmp_path / "files")) as first,
+        scripted({"Cluster/MemberList": list_members}, Files.make(tmp_path / "files")) as first,
         GrpcProxy(Kind.ETCDPY, tmp_path, [first], *flags) as proxy,
     ):
         ctl = Etcdctl(launched(proxy))

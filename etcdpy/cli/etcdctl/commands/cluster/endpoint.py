@@ -15,8 +15,9 @@ from etcdpy.base.go.sizes import size_text
 from etcdpy.cli.etcdctl.errors import CallError, CtlError
 from etcdpy.cli.etcdctl.invocation import Invocation
 from etcdpy.cli.etcdctl.output.formats import Lines, header_fields, table, to_json
+from etcdpy.client.core.loopback import is_local, is_responder_local
 from etcdpy.pb.errors import PERMISSION_DENIED
-from etcdpy.pb.messages.cluster import MemberListRequest, MemberListResponse
+from etcdpy.pb.messages.cluster import Member, MemberListRequest, MemberListResponse
 from etcdpy.pb.messages.kv import RangeResponse
 from etcdpy.pb.messages.maintenance import (
     AlarmRequest,
@@ -65,7 +66,29 @@ def endpoints_of(invocation: Invocation) -> list[str]:
     except CallError as error:
         text = f"failed to fetch endpoints from etcd cluster member list: {error}"
         raise CtlError(text) from None
-    return [url for member in response.members for url in member.clientURLs]
+    if is_responder_local(response, endpoints):
+        return [url for member in response.members for url in member.clientURLs]
+    return [url for member in response.members for url in _urls_of(member, response, invocation)]
+
+
+def _urls_of(member: Member, listed: MemberListResponse, invocation: Invocation) -> list[str]:
+    """Return a member's URLs for a client that may be on another machine. Raises: CtlError."""
+    remote_urls = [url for url in member.clientURLs if not is_local(url)]
+    if remote_urls or not member.clientURLs:
+        return remote_urls
+    if len(listed.members) == 1:  # with the default settings, every such cluster has the same ID
+        return invocation.endpoints
+    for url in member.clientURLs:  # they are right for a client that came through a local proxy
+        try:
+            found = invocation.client_for([url]).call("Maintenance/Status", b"", StatusResponse)
+        except CallError:
+            continue  # the command reports the failure
+        if found.header.cluster_id != listed.header.cluster_id:
+            raise CtlError(
+                f"member {member.ID:x} advertises {url}, which on this machine belongs to another"
+                " cluster; name the members in --endpoints, and leave out --cluster"
+            )
+    return list(member.clientURLs)
 
 
 def health(invocation: Invocation) -> None:
