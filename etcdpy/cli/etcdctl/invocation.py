@@ -141,7 +141,8 @@ class Invocation:
         """The endpoints from SRV discovery, if any. Raises: CtlError."""
         _ = self.output  # applies the environment variables
         domain = self.options.text("discovery-srv")
-        if not domain:
+        typed = self._explicit_flags
+        if not domain or ("endpoints" in typed and "discovery-srv" not in typed):
             return []
         from etcdpy.cli.etcdctl.client import discovery
 

@@ -2,13 +2,15 @@
 
 import pytest
 
+from etcdpy.base import srv
 from etcdpy.cli.etcdctl.v2 import invocation
 from etcdpy.cli.etcdctl.v2.etcdctl import main
 from etcdpy.client.core.loopback import is_local
+from tests.cli.etcdctl.cluster import LEAVES_SOCKETS
 from tests.cli.etcdctl.in_process import run
 from tests.harness.process import Kind, Member
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, *LEAVES_SOCKETS]
 
 
 @pytest.fixture(scope="module")
@@ -54,6 +56,23 @@ def test_an_advertised_loopback_url_is_not_followed(near, far):
 def test_each_flag_overrides_each_variable(near, far, flag, variable):
     assert remove_app(flag, far.client_url, **{variable: near.client_url}) == (0, "")
     assert (has_app(near), has_app(far)) == (True, False)
+
+
+def test_typed_endpoints_override_the_variable_for_discovery(near, far, monkeypatch):
+    async def lookup_srv(service, _domain):
+        if service != "etcd-client":
+            raise srv.NameLookupError("no such host")
+        return [srv.Record("localhost.", near.client_port)]
+
+    monkeypatch.setattr(srv, "lookup_srv", lookup_srv)
+    discovery = {"DISCOVERY_SRV": "ex.test", "INSECURE_DISCOVERY": "true"}
+    variables = {f"ETCDCTL_{name}": value for name, value in discovery.items()}
+    words = ["--endpoints", far.client_url, "endpoint", "status"]  # v3 chooses the endpoints
+    _, status, _ = run(words, variables, b"", "/", main)
+    assert remove_app("--endpoints", far.client_url, **discovery) == (0, "")
+    assert (far.client_url in status.decode(), has_app(near), has_app(far)) == (True, True, False)
+    assert remove_app(**discovery) == (0, "")
+    assert not has_app(near)
 
 
 def test_a_context_does_not_leave_the_command_at_the_default_endpoint(near, far):
