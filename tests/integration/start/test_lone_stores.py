@@ -246,6 +246,7 @@ def test_a_single_member_with_the_final_list_grows_to_three_without_a_failed_wri
         first.state = state
         first.shortcuts |= QUICK
         first.start()
+        first.wait_for_log("--initial-cluster has no effect")
         with writing([first]) as outcomes:
             for member in others:
                 add_through_learner(cluster, member)

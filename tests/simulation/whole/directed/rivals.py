@@ -2,11 +2,11 @@
 
 import asyncio
 
-from tests.simulation.whole import faults, lone_stores
+from tests.simulation.whole import faults, lone_stores, scenarios
 from tests.simulation.whole.lone_stores import APART_S, MEETING_S, Plan, write
 from tests.simulation.whole.node import Node
 from tests.simulation.whole.violation import fail
-from tests.simulation.whole.world import World, initial_cluster
+from tests.simulation.whole.world import Mode, World, initial_cluster
 
 
 async def copies_of_one_disk_start_together(seed: int) -> World:
@@ -100,6 +100,30 @@ async def members_that_have_stopped_do_not_trust_silence(seed: int) -> World:
         await asyncio.sleep(APART_S)
         if await write(one):
             fail(f"{one} serves again, although no person has chosen it")
+    return world
+
+
+async def two_forced_members_stop_until_a_person_chooses(seed: int) -> World:
+    return await _force_two(World(seed, Mode.PLAIN, 3))
+
+
+async def two_forced_members_with_join_stop_too(seed: int) -> World:
+    return await _force_two(World(seed, Mode.JOIN, 3))
+
+
+async def _force_two(world: World) -> World:
+    await scenarios.create_cluster(world)
+    await world.write(3)
+    forced = world.nodes[:2]
+    for node in forced:
+        await scenarios.force_new_cluster(world, node)
+    for node in forced:
+        node.start()
+    await asyncio.sleep(MEETING_S)
+    for node in forced:
+        if await write(node):
+            fail(f"{node} serves beside another forced member")
+    await scenarios.finish(world)
     return world
 
 
