@@ -5,7 +5,7 @@ import asyncio
 from tests.simulation.whole import faults, lasting, operator, product
 from tests.simulation.whole.scenarios import create_cluster, finish, force_new_cluster
 from tests.simulation.whole.status_check import expect_check
-from tests.simulation.whole.world import Mode, World
+from tests.simulation.whole.world import Mode, World, initial_cluster
 
 
 async def _begin(seed: int) -> World:
@@ -57,6 +57,8 @@ async def a_recovered_member_and_a_forced_one_are_a_split(seed: int) -> World:
     await asyncio.sleep(3.0)
     await operator.recover(world, recovered)
     await force_new_cluster(world, forced)
+    for node in (forced, recovered):  # they would both stop if they listed each other
+        node.flags["initial_cluster"] = initial_cluster([node])
     await finish(world)
     await expect_check(world, "critical split")
     return world
