@@ -1,6 +1,7 @@
 """The project's files, as the style tests see them."""
 
 import ast
+import re
 from collections.abc import Iterator
 from functools import cache
 from pathlib import Path
@@ -20,6 +21,12 @@ _TOP_FILES = (
 )
 #: The fields of a node that can contain statements.
 _BLOCKS = ("body", "handlers", "cases", "orelse", "finalbody")
+
+
+def make_targets() -> set[str]:
+    """Return the targets of the Makefile and of the files that it includes."""
+    rules = "".join(path.read_text() for path in (ROOT / "Makefile", *ROOT.glob("tools/*.mk")))
+    return set(re.findall(r"^([a-z-]+):", rules, re.MULTILINE))
 
 
 def python_files(*folders: str) -> list[Path]:

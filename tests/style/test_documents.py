@@ -9,7 +9,7 @@ from etcdpy.server.settings import sources
 from etcdpy.server.settings.flags.ignored import NO_EFFECT_FLAGS
 from etcdpy.server.settings.renamed import GATES, NEW_NAMES
 from tests.conformance import differences
-from tests.style.files import ROOT, name_of, prose_files, text_files
+from tests.style.files import ROOT, make_targets, name_of, prose_files, text_files
 
 CONFIGURATION = ROOT / "docs/reference/configuration.md"
 RARE_DIFFERENCES = ROOT / "tests/conformance/reasons.md"
@@ -38,8 +38,7 @@ def test_every_new_name_and_feature_gate_is_documented() -> None:
 
 @pytest.mark.parametrize("path", prose_files(), ids=name_of)
 def test_a_document_names_only_targets_that_exist(path: Path) -> None:
-    rules = "".join(one.read_text() for one in (ROOT / "Makefile", *ROOT.glob("tools/*.mk")))
-    targets = set(re.findall(r"^([a-z-]+):", rules, re.MULTILINE))
+    targets = make_targets()
     quoted = "\n".join(re.findall(r"`[^`\n]+`", path.read_text()))
     for names in _TARGET.findall(quoted):
         assert set(names.split()) <= targets

@@ -25,7 +25,7 @@ from etcdpy.cli.restore import snapshot_command
 from etcdpy.cli.serve import grpc_proxy_command, tcp_gateway
 from etcdpy.server.settings import sources
 from etcdpy.server.settings.config import Config
-from tests.style.files import ROOT, name_of, prose_files
+from tests.style.files import make_targets, name_of, prose_files
 
 _BLOCK = re.compile(r"^```sh\n(.*?)^```", re.MULTILINE | re.DOTALL)
 #: An argument or a value in single quotes, which may span lines.
@@ -49,7 +49,7 @@ def commands(block: str) -> Iterator[tuple[list[str], bool]]:
 
 def check_block(block: str) -> None:
     subprocess.run(["bash", "-n", "-c", block], check=True)
-    targets = re.findall(r"^([a-z]+):", (ROOT / "Makefile").read_text(), re.MULTILINE)
+    targets = make_targets()
     for words, is_v2 in commands(block):
         program, *arguments = takewhile(lambda word: word not in ("|", "||", "&&"), words)
         if program in ("etcd", "etcdpy"):
