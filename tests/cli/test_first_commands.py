@@ -340,10 +340,10 @@ def test_a_new_name_points_to_the_old_data(tmp_path: Path) -> None:
 
 def test_what_a_file_overrides_is_named(tmp_path: Path) -> None:
     text = with_free_ports(EXAMPLE) + "port: 1\n"
-    log = log_of_file(tmp_path, text, "--enable-console", ETCD_NAME="a")
+    log = log_of_file(tmp_path, text, "--snapshot-count=5", ETCD_NAME="a")
     port, ignored = warnings_of(log)
     assert port.endswith('did you mean "listen-client-urls" and "advertise-client-urls"?')
-    assert ignored.startswith("ignoring --enable-console, ETCD_NAME: ")
+    assert ignored.startswith("ignoring --snapshot-count, ETCD_NAME: ")
     assert ignored.endswith("move these settings into c.yml")
 
 
