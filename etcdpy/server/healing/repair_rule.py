@@ -9,6 +9,7 @@ from etcdpy.server.healing.healer import Healer
 from etcdpy.server.healing.join_password import salts_of
 from etcdpy.server.replica.replica import Replica
 from etcdpy.server.settings.config import Config
+from etcdpy.tree.stored_membership import list_members
 
 _TOKEN_REMEDY: Final = "give all members the same --join-token-file"
 _GUIDE: Final = f"see {MANUAL}/guides/members.md#the-join-token"
@@ -21,6 +22,8 @@ def find_repair_problems(config: Config, replica: Replica, healer: Healer) -> It
     """
     is_guarded_without_token = replica.transport.proofs.trusts_addresses()
     if not (healer.is_enabled and healer.needs_password and is_guarded_without_token):
+        return
+    if len(list_members(replica.tree)) == 1:  # no secret would bring its data back
         return
     if not config.has_root_password:
         reason = "the cluster has authentication, and the member has no secret to prove"

@@ -126,33 +126,44 @@ def wait_for_check(member: ClusterMember, text: str, login: str = f"root:{PASSWO
     wait_until(is_shown, DEADLINE_S, text)
 
 
-@pytest.mark.parametrize("remedy", ["--join-token-file", "--root-password-file"])
-def test_the_check_fails_while_a_member_could_not_repair_itself(tmp_path, files, remedy):
-    with HealingCluster(tmp_path, 1, *files.flags("peer-")) as cluster:
+def restart_with(cluster: Cluster, flag: str) -> None:
+    for member in cluster.members:
+        member.kill()
+        member.options += (flag,)
+    cluster.restart()
+
+
+def test_the_check_asks_no_secret_of_a_member_that_has_no_peer_to_repair_it(tmp_path):
+    with HealingCluster(tmp_path, 1) as cluster:
         cluster.restart()
         (member,) = cluster.members
+        enable_auth(member, "v3")
+        wait_for_check(member, "OK")
+
+
+@pytest.mark.parametrize("remedy", ["--join-token-file", "--root-password-file"])
+def test_the_check_fails_while_a_member_could_not_repair_itself(tmp_path, files, remedy):
+    with HealingCluster(tmp_path, 2, *files.flags("peer-")) as cluster:
+        cluster.restart()
+        member = cluster.members[0]
         wait_for_check(member, "OK")
         enable_auth(member, "v3")
         wait_for_check(member, "could not repair itself")
         secret = tmp_path / "secret"
         secret.write_text(PASSWORD if "password" in remedy else "0123456789abcdef" * 2)
-        member.stop()
-        member.options += (f"{remedy}={secret}",)
-        cluster.restart()
+        restart_with(cluster, f"{remedy}={secret}")
         wait_for_check(member, "OK")
 
 
 def test_the_check_fails_if_root_has_no_password_that_a_joiner_could_prove(tmp_path, files):
-    with HealingCluster(tmp_path, 1, *files.flags("peer-")) as cluster:
+    with HealingCluster(tmp_path, 2, *files.flags("peer-")) as cluster:
         cluster.restart()
-        (member,) = cluster.members
+        member = cluster.members[0]
         succeed(member, "user", "add", "admin:admin")
         succeed(member, "user", "grant-role", "admin", "root")
         succeed(member, "user", "add", "root", "--no-password")
         succeed(member, "auth", "enable")
-        member.stop()
-        member.options += (password_flag(tmp_path),)
-        cluster.restart()
+        restart_with(cluster, password_flag(tmp_path))
         wait_for_check(member, "OK", "admin:admin")  # v2's root has got the password
         succeed(member, f"--username=root:{PASSWORD}", "auth", "disable", api="2")
         wait_for_check(member, "root has no password", "admin:admin")
