@@ -100,8 +100,9 @@ class Passwords:
     async def hash(self, password: str, current: str = "") -> str:
         """Return the hash of a new password.
 
-        That is the user's `current` hash if it has this password and at least the configured cost,
-        because open watches take any other hash for a change of the password.
+        That is the user's `current` hash if it has this password and the configured cost, because
+        open watches take any other hash for a change of the password. A hash with another cost is
+        not even checked: a client can store one that would take days.
 
         Raises: EtcdError (RAFT_INTERNAL) if the queue is full.
         """
@@ -201,9 +202,9 @@ def is_hash_of_nothing(hashed: str) -> bool:
 
 def _hash(secret: bytes, cost: int, current: str) -> bytes:
     salt = bcrypt.gensalt(cost, _PREFIX)
-    is_strong_enough = current[_COST_DIGITS] >= salt.decode()[_COST_DIGITS]
+    has_same_cost = current[_COST_DIGITS] == salt.decode()[_COST_DIGITS]
     with suppress(ValueError):  # `current` is not a bcrypt hash
-        if is_strong_enough and bcrypt.checkpw(secret, current.encode()):
+        if has_same_cost and bcrypt.checkpw(secret, current.encode()):
             return current.encode()
     return bcrypt.hashpw(secret, salt)
 

@@ -97,6 +97,18 @@ def test_one_request_changes_both_apis(member, change):
         assert (opened_by(member, old), opened_by(member, new)) == (set(), BOTH)
 
 
+@pytest.mark.slow
+def test_a_hash_that_would_take_days_to_check_is_replaced(tmp_path, flags):
+    """Any client can store such a hash while there is no authentication."""
+    hashed = b64encode(b"$2a$31$" + b"." * 53).decode()
+    with Member(Kind.ETCDPY, tmp_path) as member:
+        succeed(member.start(), "user", "add", "root:other")
+        assert call_v3(member, "", hashedPassword=hashed) == 200
+        member.stop()
+        member.options += flags
+        assert opened_by(member.start(), "old") == BOTH
+
+
 @pytest.mark.needs("etcdctl")
 @pytest.mark.parametrize(
     ("api", "options"),

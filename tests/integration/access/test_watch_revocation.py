@@ -18,7 +18,7 @@ from etcdpy import Client, Error
 from etcdpy.exceptions import PermissionDeniedError
 from etcdpy.pb import election_pb2
 from etcdpy.pb import rpc_pb2 as rpc
-from tests.harness.auth_requests import basic, http
+from tests.harness.auth_requests import FAST_HASHES, basic, http
 from tests.harness.blocking_client import BlockingClient
 from tests.harness.certificates import Authority, client_context
 from tests.harness.cluster import Cluster
@@ -490,6 +490,7 @@ def test_a_new_password_ends_the_watches_of_the_old_one_on_every_path(open_site,
 
 
 @pytest.mark.slow
+@pytest.mark.real_hashes  # so that the two APIs have different costs
 @pytest.mark.parametrize("api", ["v2", "v3"])
 @pytest.mark.parametrize("tokens", ["simple", "jwt,priv-key={secret},sign-method=HS256"])
 def test_only_another_root_password_ends_roots_watches(launch_etcdpy, tmp_path, api, tokens):
@@ -497,7 +498,8 @@ def test_only_another_root_password_ends_roots_watches(launch_etcdpy, tmp_path, 
     secret.write_text("k" * 32)
     (tmp_path / "password").write_text("pw")
     flag = f"--root-password-file={tmp_path / 'password'}"
-    member = launch_etcdpy(f"--auth-token={tokens.format(secret=secret)}", flag).start()
+    token_flag = f"--auth-token={tokens.format(secret=secret)}"
+    member = launch_etcdpy(token_flag, flag, *FAST_HASHES).start()
     with ExitStack() as stack:
         site = Site(member, stack)
 

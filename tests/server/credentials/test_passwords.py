@@ -37,12 +37,15 @@ def test_a_hash_has_etcds_format(monkeypatch: pytest.MonkeyPatch) -> None:
     assert bcrypt.checkpw(b"pw", hashed.encode())
 
 
-def test_the_same_password_keeps_its_hash_unless_the_cost_has_been_raised() -> None:
+@pytest.mark.real_hashes
+def test_the_same_password_keeps_its_hash_unless_the_cost_has_changed() -> None:
     current = run(Passwords().hash("pw"))
     assert run(Passwords().hash("pw", current)) == current
     assert run(Passwords().hash("other", current)) != current
-    assert run(Passwords().hash("pw", ETCD_HASH)) == ETCD_HASH
+    assert run(Passwords(10).hash("pw", ETCD_HASH)) == ETCD_HASH
     assert run(Passwords(5).hash("pw", current)).startswith("$2a$05$")
+    costly = run(Passwords(6).hash("pw"))
+    assert run(Passwords(5).hash("pw", costly)).startswith("$2a$05$")
 
 
 def test_a_hash_made_by_etcd_is_verified() -> None:

@@ -17,6 +17,7 @@ from etcdpy.pb.errors import V2_ROOT_NEEDED, V3Error
 from etcdpy.server.access.policy import V2_ADMINISTRATION, V2_ROOT, V3_CALLS
 from etcdpy.server.access.root.accounts import RootAccounts
 from etcdpy.server.access.v2.rules import AuthError
+from etcdpy.server.credentials.passwords import Passwords
 
 _BCRYPT_HASH: Final = re.compile(r"\$2[abxy]\$(0[4-9]|[12][0-9]|3[01])\$[./A-Za-z0-9]{53}")
 _NO_PASSWORD: Final = (
@@ -29,18 +30,19 @@ _OVERTAKEN: Final = "another request changed root at the same time; set the pass
 class OneRoot:
     """Gives the other API the password that root gets in one of them."""
 
-    def __init__(self, accounts: RootAccounts) -> None:
+    def __init__(self, accounts: RootAccounts, v3_passwords: Passwords) -> None:
         self._accounts = accounts
         self._access = accounts.access
+        self._v3_passwords = v3_passwords
 
-    @property
-    def current_hash(self) -> str:
-        """The hash to keep if root gets the same password again.
+    async def hash(self, password: str) -> str:
+        """Hash root's password as v3 would, so that setting it again ends none of v3's watches.
 
-        The APIs can have two hashes of it. v2's watches survive another one, because they still
-        have the password to check.
+        v2's watches survive another hash, because they still have the password to check.
+        Raises: EtcdError.
         """
-        return self._accounts.v3_hash or self._accounts.v2_hash
+        current = self._accounts.v3_hash or self._accounts.v2_hash
+        return await self._v3_passwords.hash(password, current)
 
     async def set_v2_password(self, hashed: str, call: Call) -> None:
         """Make v2's half of a change. v3 must have authorized `call` just now, after a read index.
