@@ -63,6 +63,13 @@ def abandon_v2_write(member):
     reset(connection)
 
 
+def abandon_role_change(member):
+    headers = {"Content-Type": "application/json", "Authorization": LOGIN}
+    connection = begin(member.port, "PUT", "/v2/auth/roles/a", '{"role": "a"}', headers)
+    wait_for_count(member, 1)
+    reset(connection)
+
+
 def abandon_v3_write(member):
     with BlockingClient([member.client_url]) as client:
         stream = client.open("/etcdserverpb.KV/Put", metadata=[(b"token", LOGIN.encode())])
@@ -94,6 +101,11 @@ def test_a_value_is_freed_when_its_client_leaves(member, abandon):
         stack.callback(tracemalloc.stop)
         abandon(member)
         wait_until(lambda: not count_values(), DEADLINE_S, "the value is freed")
+
+
+def test_a_handler_stops_waiting_when_its_client_leaves(member):
+    abandon_role_change(member)
+    wait_for_count(member, 0)
 
 
 def test_waiting_writes_count_against_the_limit_of_the_write_queue(member, monkeypatch):
