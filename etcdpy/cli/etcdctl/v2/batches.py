@@ -37,6 +37,10 @@ CONFLICTS: Final = (NOT_FOUND, "101:", "102:", NOT_A_DIRECTORY, "105:")
 SIZE_MAX: Final = 32
 #: Large values gain nothing from a batch, and would only wait in the member's memory.
 _BYTES_MAX: Final = 1024 * 1024
+#: The requests of a batch share the link, so they may all arrive at its end, and must not time out.
+#: Beyond `_SAFE_BYTES`, a batch therefore has only what the previous one transferred in this time.
+_TRANSFER_S: Final = 1.0
+_SAFE_BYTES: Final = 32 * 1024
 #: How a member and nginx respond at a rate limit.
 _LIMIT_STATUSES: Final = (HTTPStatus.TOO_MANY_REQUESTS, HTTPStatus.SERVICE_UNAVAILABLE)
 #: The `Retry-After` of a member's rate limit.
@@ -60,6 +64,7 @@ class Batches:
         self.client = client
         self._size_max = size_max
         self._size = 1  # at most `_size_max`
+        self._bytes_max = _SAFE_BYTES
 
     def close(self) -> None:
         """Close the connections."""
@@ -101,7 +106,7 @@ class Batches:
         batch_bytes = 0
         queues = set[bytes]()
         for depth, queue, size_bytes, change in placed:
-            is_full = len(batch) >= self._size or batch_bytes + size_bytes > _BYTES_MAX
+            is_full = len(batch) >= self._size or batch_bytes + size_bytes > self._bytes_max
             if batch and (is_full or depth != batch_depth or queue in queues):
                 yield batch
                 batch = []
@@ -127,7 +132,9 @@ class Batches:
         """Apply each write at most once, and return the outcomes."""
         index = self.client.seen_index
         requests = [write.to_request() for write in writes]
+        began_s = time.monotonic()
         results = self._attempt(requests)
+        self._fit_to_link(writes, time.monotonic() - began_s)
         lost_keys = [
             write.key
             for write, result in zip(writes, results, strict=True)
@@ -177,6 +184,11 @@ class Batches:
         elif None not in results and len(requests) == self._size < self._size_max:
             self._grow()
         return results
+
+    def _fit_to_link(self, writes: Sequence[Write], took_s: float) -> None:
+        sent_bytes = sum(len(write.value or b"") for write in writes)
+        fitting_bytes = int(sent_bytes * _TRANSFER_S / took_s) if took_s else _SAFE_BYTES
+        self._bytes_max = min(max(fitting_bytes, _SAFE_BYTES), _BYTES_MAX)
 
     def _grow(self) -> None:
         if self.client.try_another_connection(self._size):
