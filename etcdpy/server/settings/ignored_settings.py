@@ -163,6 +163,22 @@ def had_effect(row: Setting, used: Used) -> bool:
     return row.name not in _GUARDED_URLS or _has_tls(row.name, used)
 
 
+def is_essential(row: Setting) -> bool:
+    """Return whether a setting counts even where etcd's precedence would override it.
+
+    Real units rely on that precedence for etcd's own settings, but none needs an open member.
+    """
+    return row.is_own or is_protection(row)
+
+
+def has_default(row: Setting, used: Used) -> bool:
+    """Return whether the file repeats a default, as a copy of config.example.yml does.
+
+    That is no choice. For a protection, `check` knows so already.
+    """
+    return not is_protection(row) and used.get(row.name) == row.default
+
+
 # Flags and variables
 
 
@@ -197,7 +213,8 @@ def find_in_variables(environ: Mapping[str, str], path: str, used: Used) -> Iter
 
 def _find_renamed(name: str, text: str, used: Used) -> Ignored | None:
     row = _BY_FORMER_VARIABLE[name]
-    is_scripts_own = os.path.isdir(text)  # as in ETCD_CONFIG=/etc/etcd
+    # ETCD_CONFIG also holds a script's directory or flags, or another program's `disabled`.
+    is_scripts_own = not os.path.isfile(text) if row is CONFIG_FILE else os.path.isdir(text)
     if is_scripts_own or not had_effect(row, used):
         return None
     return _misnamed_variable(name, [row], text, RENAMED)
@@ -216,11 +233,8 @@ def _can_apply(row: Setting, used: Used) -> bool:
 
 
 def _is_wanted(row: Setting, path: str) -> bool:
-    """Return whether the user counts on a flag or variable, even beside the file at `path`.
-
-    Real units rely on etcd ignoring its own settings beside a file, but none needs an open member.
-    """
-    return not path or row.is_own or is_protection(row)
+    """Return whether the user counts on a flag or variable, even beside the file at `path`."""
+    return not path or is_essential(row)
 
 
 def _misnamed_variable(name: str, meant: Sequence[Setting], text: str, problem: str) -> Ignored:
@@ -236,8 +250,7 @@ def _beside_file(name: str, row: Setting, text: str, path: str, used: Used) -> I
         value = text
     outer, _, inner = row.key.rpartition(".")
     key = f'"{inner}" under {outer}' if outer else f'"{inner}"'
-    # A copy of config.example.yml has every setting, so a default in the file is no choice.
-    replaces = not is_protection(row) and used.get(row.name) == row.default
+    replaces = has_default(row, used)
     correction = f"set {key} in {path}"
     return Ignored(name, [row], value, _BESIDE_FILE, correction, f"remove {name}", replaces)
 

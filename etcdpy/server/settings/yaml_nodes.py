@@ -94,7 +94,7 @@ def parse(text: str) -> list[yaml.MappingNode | None]:
         while loader.check_node():
             root = loader.get_node()
             for node in _maps(root):
-                loader.flatten_mapping(node)
+                _merge(loader, node)
             roots.append(root)
     except yaml.MarkedYAMLError as error:
         raise _explain(error, text) from None
@@ -105,6 +105,18 @@ def parse(text: str) -> list[yaml.MappingNode | None]:
     finally:
         loader.dispose()
     return [_as_map(root) for root in roots]
+
+
+def _merge(loader: Any, node: yaml.MappingNode) -> None:
+    """Resolve a map's merge keys. A merged value that the map overrides is no duplicate."""
+    own_entries = list(node.value)
+    own_names = [key.value for key, _ in own_entries]
+    loader.flatten_mapping(node)
+    for entry in list(node.value):
+        key, value = entry
+        is_overridden = entry not in own_entries and key.value in own_names
+        if is_overridden and not isinstance(value, yaml.MappingNode):  # two maps are combined
+            node.value.remove(entry)
 
 
 def _as_map(root: yaml.Node) -> yaml.MappingNode | None:

@@ -70,6 +70,7 @@ def ignored_ways(row, value, proper):
     yield variable, Start(variables={variable: value}, file=file)
     default = lines_of({row.key: main.show_default(row)})  # as in a copy of config.example.yml
     yield variable, Start(variables={variable: value}, file=default + file)
+    yield f'"{row.key}"', Start(file=lines_of({row.key: value}) + default + file)
     yield f'"{row.key}"', Start(file=f"{file}---\n{lines_of({row.key: value})}")
     yield f'"{row.key}"', Start(file=f"{file}---\n---\n{lines_of({row.key: value})}")
 
@@ -99,7 +100,12 @@ def test_every_protection_and_own_setting_stops_the_start_in_each_way_that_is_ig
         for name, start in ignored_ways(row, changing_value(row), others):
             problem, _, remedy = start.error().partition("; ")
             assert f"{name} " in problem, start
-            right_names = (flag_to_env(row.flag), f'"{row.key.rpartition(".")[2]}"', "`---`")
+            right_names = (
+                flag_to_env(row.flag),
+                f'"{row.key.rpartition(".")[2]}"',
+                "`---`",
+                "remove line",
+            )
             assert any(right in remedy for right in right_names), start
 
 
@@ -171,6 +177,7 @@ def test_a_second_document_that_is_no_map_is_an_error():
 def test_a_former_flag_or_variable_stops_the_start_with_its_new_name(name):
     flag = typos.FORMER_NAMES[name].flag
     base = tuple(f"--{flag}={text}" for flag, text in BASE.items())
+    Path("7").touch()
     with pytest.raises(ConfigError) as caught:
         Start((*base, f"--{name}=7")).read()
     assert f"--{flag}" in f"{caught.value} {find_remedy(str(caught.value))}"
@@ -186,6 +193,19 @@ def test_the_remedy_for_config_does_not_lead_away_from_the_data():
 def test_config_stops_nothing_beside_config_file_or_as_a_scripts_directory():
     assert Start(("--config=etcd.yml",), file="").read() == {}
     assert Start(variables={"ETCD_CONFIG": "."}).read() == {}
+
+
+@pytest.mark.parametrize("text", ["disabled", "--name=a --data-dir=b", "endpoints:\n- a"])
+def test_another_programs_config_variable_stops_nothing(text):
+    assert Start(variables={"ETCD_CONFIG": text}).read() == {}
+
+
+def test_a_later_line_overrides_a_merged_key_or_one_of_etcds_other_settings():
+    merged = (
+        "x: &tls {trusted-ca-file: a}\npeer-transport-security: {<<: *tls, trusted-ca-file: ''}"
+    )
+    assert not Start(file=merged).read().get("peer_trusted_ca_file")
+    assert Start(file="snapshot-count: 7\nsnapshot-count:").read() == {}
 
 
 @pytest.mark.parametrize("flag", ["ca-file", "peer-ca-file"])
