@@ -149,7 +149,7 @@ def test_a_running_cluster_is_imported(
 
 
 @pytest.mark.slow
-@runs("docs/guides/secure.md", block="--auth-token jwt")
+@runs("docs/reference/authentication.md", block="--auth-token jwt")
 def test_a_member_issues_json_web_tokens(machine: Machine, block: str) -> None:
     machine.serve(f"export ETCD_BCRYPT_COST=4\n{block}")
     machine.run("etcdctl user add root:secret; etcdctl auth enable")
@@ -159,7 +159,7 @@ def test_a_member_issues_json_web_tokens(machine: Machine, block: str) -> None:
 
 
 @pytest.mark.soak
-@runs("docs/guides/secure.md", block="user add root:V2_PASSWORD")
+@runs("docs/reference/authentication.md", block="user add root:V2_PASSWORD")
 def test_v2_authentication_is_enabled_after_v3(machine: Machine, block: str) -> None:
     machine.serve("etcdpy")
     machine.run("etcdctl user add root:V3_PASSWORD; etcdctl auth enable")
@@ -169,7 +169,7 @@ def test_v2_authentication_is_enabled_after_v3(machine: Machine, block: str) -> 
 
 
 @pytest.mark.soak
-@runs("docs/guides/secure.md", block="user add root:V3_PASSWORD")
+@runs("docs/reference/authentication.md", block="user add root:V3_PASSWORD")
 def test_v3_authentication_is_enabled_after_v2(machine: Machine, block: str) -> None:
     machine.serve("etcdpy")
     machine.run(f"{V2} user add root:V2_PASSWORD; {V2} auth enable")
