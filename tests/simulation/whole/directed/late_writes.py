@@ -27,6 +27,14 @@ async def _expect_now(world: World, text: str = "") -> None:
         fail(f"the check does not say '{text or 'ok'}', but '{found}'")
 
 
+async def _outwait_stall(world: World) -> None:
+    """Such disks sometimes count as stalled for a few seconds, which the check names first."""
+    for _ in range(10):
+        if not (await run_check(world, ())).startswith(("critical quorum", "warning member")):
+            return
+        await asyncio.sleep(1)
+
+
 async def _write_slowly(seed: int, size: int, sync_s: float, put: tuple, pauses_s: list) -> World:
     world = World(seed, Mode.JOIN, size)
     node = (await _order(world))[-1]
@@ -35,6 +43,7 @@ async def _write_slowly(seed: int, size: int, sync_s: float, put: tuple, pauses_
         if (await node.request(*put))[0] in (200, 201):
             fail("a write succeeds")
         await asyncio.sleep(pause_s)
+    await _outwait_stall(world)
     await _expect_now(world, "warning overload: writes through")
     for one in world.nodes:
         del one.disk.wait_for_sync
