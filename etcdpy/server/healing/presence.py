@@ -13,6 +13,7 @@ from etcdpy.base.libraries import aiohttp
 from etcdpy.base.rosters import Roster
 from etcdpy.cluster.peers.client import PeerClient, read_body
 from etcdpy.cluster.peers.protocol import SURVEY_PATH
+from etcdpy.consensus.quorum import majority
 from etcdpy.server.bootstrap.optional import joining
 from etcdpy.server.healing.recovery_rules import Survivor
 
@@ -32,9 +33,10 @@ class Presence(NamedTuple):
     listed_urls: frozenset[str] | None = None
     is_serving: bool = True
     is_loading: bool = False  # it has not applied its own log yet, so the rest may be outdated
+    has_quorum: bool = True  # it reaches enough members to accept a write
 
     def to_json(self) -> dict[str, Any]:
-        """Return the value of `FIELD`. The survey has the cluster ID and the member ID."""
+        """Return the value of `FIELD`. The survey has the IDs, and shows the quorum."""
         return {
             "stores": self.roster.stores,
             "process_id": self.roster.process_id,
@@ -77,6 +79,7 @@ def _read(survivor: Survivor, fields: Any) -> Presence:
         listed_urls=frozenset(fields["listed_urls"]),
         is_serving=fields["is_serving"] is True,
         is_loading=fields["is_loading"] is True,
+        has_quorum=_has_quorum(survivor, len(stores)),
     )
 
 
@@ -89,7 +92,12 @@ async def _fetch_from_member_list(
         return None
     stores = {f"{member.id:x}": "" for member in cluster.members}
     stores[f"{survivor.member_id:x}"] = survivor.store_id
-    return Presence(_build_roster(survivor, stores))
+    return Presence(_build_roster(survivor, stores), has_quorum=_has_quorum(survivor, len(stores)))
+
+
+def _has_quorum(survivor: Survivor, member_count: int) -> bool:
+    # The count includes learners, which a leader does not need.
+    return survivor.leads_quorum or 1 + len(survivor.connected) >= majority(member_count)
 
 
 def _build_roster(survivor: Survivor, stores: dict[str, str]) -> Roster:

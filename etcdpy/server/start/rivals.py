@@ -66,6 +66,9 @@ def _is_rival(found: Neighbourhood, other: Presence) -> bool:
     # A parted member learns of its removal as soon as it dials this one.
     if other.is_loading or find_kinship(found.own.roster, other.roster) is not Kinship.SEPARATE:
         return False
+    # After a restore, an old machine starts its member as soon as it is powered on.
+    if found.own.is_serving and found.own.has_had_keys and not other.has_quorum:
+        return False
     # The flags of a cluster that has shrunk still list machines that may have been reused since.
     return not found.has_shrunk or _may_list_member(found, other)
 

@@ -12,6 +12,7 @@ from tests.harness.deadlines import DEADLINE_S
 from tests.harness.dns import NameServer
 from tests.harness.healing import (
     KEYS,
+    HealingCluster,
     keys_of,
     restore,
     save_snapshot,
@@ -307,3 +308,41 @@ def test_a_cluster_that_shrinks_to_one_keeps_serving_beside_the_removed_member(
         absent.launch()
         assert [member.wait_exit() for member in (second, absent)] == [0, 0]
         assert put(first)
+
+
+def restore_first_member(cluster):
+    """Return the members. Only the first runs, and the others still have their old data."""
+    first = cluster.start().members[0]
+    snapshot = save_snapshot(first, cluster.directory / "snapshot")
+    for member in cluster.members:
+        member.kill()
+    first.peers = [f"{first.name}={first.peer_url}"]
+    restore(first, snapshot)
+    first.peers = []
+    first.shortcuts |= QUICK
+    first.start()
+    return cluster.members
+
+
+def test_a_restored_member_stops_when_the_old_cluster_has_a_quorum_again(tmp_path):
+    with HealingCluster(tmp_path, 3, size=3) as cluster:
+        restored, *old_members = restore_first_member(cluster)
+        for member in old_members:
+            member.launch()
+        wait_for_reason(restored, "both have had")
+
+
+@pytest.mark.parametrize("is_previous", [False, True], ids=["this release", "previous release"])
+def test_a_restored_member_keeps_serving_when_one_old_machine_is_powered_on(tmp_path, is_previous):
+    with HealingCluster(tmp_path, 3, size=3) as cluster:
+        restored, old, _ = restore_first_member(cluster)
+        sources = old.sources
+        if is_previous:
+            old.sources = unpack_release(PREVIOUS)
+        old.launch()
+        restored.wait_for_log("belongs to another cluster")
+        assert put(restored)
+
+        wipe(old)
+        old.sources = sources
+        assert keys_of(old.start()) == KEYS

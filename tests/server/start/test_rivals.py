@@ -37,6 +37,7 @@ KEYS = Presence(SINGLE, has_had_keys=True, is_serving=False)
 EMPTY = KEYS._replace(has_had_keys=False)
 RIVAL = Presence(Roster("d", "b", {"b": "2"}), has_had_keys=True, listed_urls=frozenset({OWN_URL}))
 EMPTY_RIVAL = RIVAL._replace(has_had_keys=False)
+MINORITY = RIVAL._replace(has_quorum=False)
 PREVIOUS_RELEASE = Presence(RIVAL.roster)
 
 
@@ -61,6 +62,9 @@ VERDICTS = {
     "the rival does not list it": (beside(KEYS, unrelated(RIVAL)), "Stop"),
     "the rival has release 2.1": (beside(KEYS, PREVIOUS_RELEASE), "Stop.*may have"),
     "the rival is loading": (beside(KEYS, RIVAL._replace(is_loading=True)), "Serve"),
+    "an old machine is powered on": (beside(serving(KEYS), MINORITY), "Serve"),
+    "the rival's quorum may need this machine": (beside(KEYS, MINORITY), "Stop"),
+    "empty, beside a minority": (beside(serving(EMPTY), MINORITY), "Stop.*lasting=True"),
     "a removed member runs": (beside(KEYS, RIVAL._replace(roster=PEER)), "Serve"),
     "shrunk, and the address is reused": (beside(KEYS, unrelated(RIVAL), has_shrunk=True), "Serve"),
     "shrunk, and listed": (beside(KEYS, RIVAL, has_shrunk=True), "Stop"),
