@@ -27,8 +27,9 @@ class Presence(NamedTuple):
     """A running member. A field that is None is not known."""
 
     roster: Roster
-    # Whether a client has ever written a key. It is None for a neighbour with release 2.1.
-    has_had_keys: bool | None = None
+    # Whether a client has ever written a key, or has added a user or a role.
+    # It is None for a neighbour with release 2.1.
+    has_had_data: bool | None = None
     # The other members' URLs in its flags. It is None for a neighbour with release 2.1.
     listed_urls: frozenset[str] | None = None
     is_serving: bool = True
@@ -40,7 +41,7 @@ class Presence(NamedTuple):
         return {
             "stores": self.roster.stores,
             "process_id": self.roster.process_id,
-            "has_had_keys": self.has_had_keys,
+            "has_had_data": self.has_had_data,
             "listed_urls": sorted(self.listed_urls or ()),
             "is_serving": self.is_serving,
             "is_loading": self.is_loading,
@@ -75,7 +76,7 @@ def _read(survivor: Survivor, fields: Any) -> Presence:
     stores = {member_id: str(store_id) for member_id, store_id in fields["stores"].items()}
     return Presence(
         _build_roster(survivor, stores)._replace(process_id=str(fields["process_id"])),
-        has_had_keys=fields["has_had_keys"] is True,
+        has_had_data=fields["has_had_data"] is True,
         listed_urls=frozenset(fields["listed_urls"]),
         is_serving=fields["is_serving"] is True,
         is_loading=fields["is_loading"] is True,

@@ -5,7 +5,7 @@
 
 import asyncio
 import logging
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from importlib import import_module
 
 from etcdpy.base.condition import Reason, State
@@ -15,7 +15,10 @@ from etcdpy.base.loops import running_loop, sleep
 from etcdpy.base.problems import CRITICAL, SPLIT_REMEDY, Name, Problem
 from etcdpy.base.rosters import Kinship, Roster, find_kinship
 from etcdpy.cluster.peers.client import pin_address
+from etcdpy.mvcc.auth.users import ROOT
 from etcdpy.mvcc.store import FIRST_REVISION
+from etcdpy.server.access.v2.rules import GUEST
+from etcdpy.server.access.v2.store import ROLES, USERS
 from etcdpy.server.healing import presence
 from etcdpy.server.healing.finder import listed_urls
 from etcdpy.server.healing.join_client import expand
@@ -57,7 +60,7 @@ class OtherClusters:
         self._first_commit = hard_state.commit
         self._first_last_index = replica.storage.last_index()
         self._began_s: float | None = None  # when `check` was called
-        self._has_had_keys = False
+        self._has_had_data = False
         self._verdict: Serve | Hold | Stop | None = None
         self._found: dict[str, Presence] = {}  # in the last round, by URL
         # The URLs at which the same foreign member responded twice in a row. Once is not enough,
@@ -131,23 +134,37 @@ class OtherClusters:
         has_applied_log = is_listed and replica.status.applied >= needed_index
         return Presence(
             Roster(f"{identity.cluster_id:x}", own_id, stores, process_id=f"{replica.boot:x}"),
-            has_had_keys=self._find_keys(),
+            has_had_data=self._find_data(),
             listed_urls=self._listed_urls,
             is_serving=isinstance(self._verdict, Serve),
             is_loading=self._began_s is None and not has_applied_log,
         )
 
-    def _find_keys(self) -> bool:
-        """Return whether a client has ever written a key. A lock's key may be gone again."""
+    def _find_data(self) -> bool:
+        """Return `Presence.has_had_data`. A lock's key may be gone again."""
         tree = self._replica.tree
         prefix = below(KEYS_ROOT)
-        self._has_had_keys = (
-            self._has_had_keys
+        self._has_had_data = (
+            self._has_had_data
             or self._replica.kv_machine.store.revision > FIRST_REVISION
             or tree.usage.keys > 0
             or any(event.node.key.startswith(prefix) for event in tree.history)
+            or self._has_accounts()
         )
-        return self._has_had_keys
+        return self._has_had_data
+
+    def _has_accounts(self) -> bool:
+        """Return whether there is a user or a role that no member adds by itself."""
+        v3_users = self._replica.kv_machine.store.users
+        user_names = {*v3_users.by_name, *self._list_names(USERS)}
+        role_names = {*v3_users.roles, *self._list_names(ROLES)}
+        return bool(user_names - {ROOT} or role_names - {ROOT, GUEST.encode()})
+
+    def _list_names(self, path: bytes) -> Collection[bytes]:
+        directory = self._replica.tree.find_node(path)
+        if directory is None:
+            return ()
+        return directory.children or ()
 
     # One round
 
@@ -179,7 +196,7 @@ class OtherClusters:
             neighbours,
             tuple(sorted(silent_urls)),
             has_shrunk=bool(removed_ids(self._replica.tree)),
-            has_met_keys=self._bindings.records.has_met_keys,
+            has_met_data=self._bindings.records.has_met_data,
             asked_for_s=running_loop().time() - self._began_s,
         )
         await self._act(judge_rivals(neighbourhood))
@@ -229,7 +246,7 @@ class OtherClusters:
             self._verdict = verdict
             condition.report(_CONDITION, Reason(State.SUSPENDED, verdict.cause, verdict.remedy))
             if verdict.is_lasting:
-                await self._remember_keys()
+                await self._remember_data()
         elif isinstance(self._verdict, Stop):
             return
         elif isinstance(verdict, Hold):
@@ -242,11 +259,11 @@ class OtherClusters:
             self._verdict = verdict
             condition.clear(_CONDITION)
 
-    async def _remember_keys(self) -> None:
+    async def _remember_data(self) -> None:
         bindings = self._bindings
-        if bindings.records.has_met_keys:
+        if bindings.records.has_met_data:
             return
-        bindings.records = bindings.records._replace(has_met_keys=True)
+        bindings.records = bindings.records._replace(has_met_data=True)
         try:
             await bindings.persist()
         except OSError as error:

@@ -31,8 +31,8 @@ UNLISTED_REMEDY: Final = (
     " stopped and restart this member, which then no longer waits for them unless --initial-cluster"
     " lists them"
 )
-HAS_MET_KEYS: Final = (
-    "it is a cluster of one that has never had a key, and it has found another cluster with keys at"
+HAS_MET_DATA: Final = (
+    "it is a cluster of one that has never had data, and it has found another cluster with data at"
     " an address in its flags"
 )
 _TWO_CLUSTERS: Final = f"see {MANUAL}/runbooks/two-clusters.md"
@@ -73,28 +73,28 @@ def explain_continued(url: str) -> str:
 
 
 def explain_rival(url: str, own: Presence, rival: Presence) -> str:
-    """A single member has found another cluster. The text says which of them has keys."""
-    match own.has_had_keys, rival.has_had_keys:
+    """A single member has found another cluster. The text says which of them has data."""
+    match own.has_had_data, rival.has_had_data:
         case True, True:
-            keys = "both have had keys"
+            data = "both have had data"
         case True, False:
-            keys = "only this member has had keys"
+            data = "only this member has had data"
         case False, True:
-            keys = "only that cluster has had keys"
+            data = "only that cluster has had data"
         case False, False:
-            keys = "neither has had a key"
+            data = "neither has had data"
         case True, None:  # for a neighbour with release 2.1
-            keys = "this member has had keys, as that cluster may have"
+            data = "this member has had data, as that cluster may have"
         case _:  # for a neighbour with release 2.1
-            keys = "this member has never had a key"
-    return f"it is a cluster of one, but {url} in its flags belongs to another cluster, and {keys}"
+            data = "this member has never had data"
+    return f"it is a cluster of one, but {url} in its flags belongs to another cluster, and {data}"
 
 
 def explain_pending(urls: Iterable[str]) -> str:
-    """A single member without keys waits for addresses at which another cluster may be starting."""
+    """A single member without data waits for addresses at which another cluster may be starting."""
     return (
-        "it is a cluster of one that has never had a key, and first waits for"
-        f" {', '.join(urls)}, where a member with keys may be starting"
+        "it is a cluster of one that has never had data, and first waits for"
+        f" {', '.join(urls)}, where a member with data may be starting"
     )
 
 

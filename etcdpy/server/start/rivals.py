@@ -16,8 +16,8 @@ from etcdpy.base.rosters import Kinship, find_kinship
 from etcdpy.server.healing.presence import Presence
 from etcdpy.server.start import reasons
 
-#: How long a store without keys waits for a silent address before it serves. Machines boot
-#: together, and the store with the keys must not lose to a faster one's first write.
+#: How long a store without data waits for a silent address before it serves. Machines boot
+#: together, and the store with the data must not lose to a faster one's first write.
 GRACE_S: Final = 5.0
 
 
@@ -29,7 +29,7 @@ class Neighbourhood(NamedTuple):
     neighbours: Mapping[str, Presence]  # by URL, without the member itself
     silent_urls: tuple[str, ...] = ()
     has_shrunk: bool = False  # its cluster has removed a member
-    has_met_keys: bool = False  # it has been stopped with `Stop.is_lasting` before
+    has_met_data: bool = False  # it has been stopped with `Stop.is_lasting` before
     asked_for_s: float = 0.0  # since the first round
 
 
@@ -49,7 +49,7 @@ class Stop(NamedTuple):
 
     cause: str
     remedy: str
-    is_lasting: bool = False  # a restart does not help either, while the store has no keys
+    is_lasting: bool = False  # a restart does not help either, while the store has no data
 
 
 def judge_rivals(found: Neighbourhood) -> Serve | Hold | Stop:
@@ -57,9 +57,9 @@ def judge_rivals(found: Neighbourhood) -> Serve | Hold | Stop:
     if len(found.own.roster.stores) > 1:
         return Serve()
     rivals = {url: other for url, other in found.neighbours.items() if _is_rival(found, other)}
-    if found.own.has_had_keys:
-        return _judge_with_keys(found, rivals)
-    return _judge_without_keys(found, rivals)
+    if found.own.has_had_data:
+        return _judge_with_data(found, rivals)
+    return _judge_without_data(found, rivals)
 
 
 def _is_rival(found: Neighbourhood, other: Presence) -> bool:
@@ -67,7 +67,7 @@ def _is_rival(found: Neighbourhood, other: Presence) -> bool:
     if other.is_loading or find_kinship(found.own.roster, other.roster) is not Kinship.SEPARATE:
         return False
     # After a restore, an old machine starts its member as soon as it is powered on.
-    if found.own.is_serving and found.own.has_had_keys and not other.has_quorum:
+    if found.own.is_serving and found.own.has_had_data and not other.has_quorum:
         return False
     # The flags of a cluster that has shrunk still list machines that may have been reused since.
     return not found.has_shrunk or _may_list_member(found, other)
@@ -77,10 +77,10 @@ def _may_list_member(found: Neighbourhood, other: Presence) -> bool:
     return other.listed_urls is None or not other.listed_urls.isdisjoint(found.own_urls)
 
 
-def _judge_with_keys(found: Neighbourhood, rivals: Mapping[str, Presence]) -> Serve | Hold | Stop:
-    """A rival without keys never stops this member. It stops itself, if it lists this one."""
+def _judge_with_data(found: Neighbourhood, rivals: Mapping[str, Presence]) -> Serve | Hold | Stop:
+    """A rival without data never stops this member. It stops itself, if it lists this one."""
     for url, rival in rivals.items():
-        if rival.has_had_keys is not False:
+        if rival.has_had_data is not False:
             return Stop(reasons.explain_rival(url, found.own, rival), reasons.CHOOSE_REMEDY)
     if found.own.is_serving:
         return Serve()
@@ -90,15 +90,15 @@ def _judge_with_keys(found: Neighbourhood, rivals: Mapping[str, Presence]) -> Se
     return Serve()
 
 
-def _judge_without_keys(
+def _judge_without_data(
     found: Neighbourhood, rivals: Mapping[str, Presence]
 ) -> Serve | Hold | Stop:
     for url, rival in rivals.items():
-        if rival.has_had_keys:
+        if rival.has_had_data:
             cause = reasons.explain_rival(url, found.own, rival)
             return Stop(cause, reasons.GIVE_WAY_REMEDY, is_lasting=True)
-    if found.has_met_keys:
-        return Stop(reasons.HAS_MET_KEYS, reasons.GIVE_WAY_REMEDY)
+    if found.has_met_data:
+        return Stop(reasons.HAS_MET_DATA, reasons.GIVE_WAY_REMEDY)
     for url, rival in rivals.items():
         return Stop(reasons.explain_rival(url, found.own, rival), reasons.GIVE_WAY_REMEDY)
     if found.own.is_serving:

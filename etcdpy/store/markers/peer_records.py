@@ -55,8 +55,8 @@ class Records(NamedTuple):
     address: Address = Address()
     # If true, `--force-new-cluster` has no effect. None if no start has recorded it.
     had_force_flag: bool | None = None
-    # As a single member without keys, it has found a cluster with keys; see `server.start.rivals`.
-    has_met_keys: bool = False
+    # As a single member without data, it has found a cluster with data; see `server.start.rivals`.
+    has_met_data: bool = False
 
 
 class FoundRecords(NamedTuple):
@@ -73,7 +73,7 @@ def write_records(files: Files, data_path: str, store_id: bytes, records: Record
     flags = {
         "address": records.address,
         "had_force_flag": records.had_force_flag,
-        "has_met_keys": records.has_met_keys,
+        "has_met_data": records.has_met_data,
     }
     text = json.dumps(content | flags)
     path = join(data_path, PEERS_NAME)
@@ -105,8 +105,8 @@ def read_records(files: Files, data_path: str, store_id: bytes) -> FoundRecords:
         address = Address(*map(tuple, content.get("address", ())))
         admission = AdmissionState(content["standing"])
         had_force_flag = content.get("had_force_flag")
-        has_met_keys = content.get("has_met_keys", False)
-        records = Records(admission, stores, address, had_force_flag, has_met_keys)
+        has_met_data = content.get("has_met_data", False)
+        records = Records(admission, stores, address, had_force_flag, has_met_data)
         return FoundRecords(records, is_damaged=data != 2 * line)
     return FoundRecords(None, is_damaged=True)
 

@@ -40,6 +40,13 @@ PAIRS = (
     ("restored", "shrunk"),
     ("forced", "previous release"),
 )
+#: The pasts of stores without keys, and the request that makes each.
+ACCOUNTS = {
+    "v2 user": ("PUT", "/v2/auth/users/app", b'{"user": "app", "password": "secret"}'),
+    "v2 role": ("PUT", "/v2/auth/roles/app", b'{"role": "app"}'),
+    "v3 user": ("POST", "/v3/auth/user/add", b'{"name": "app", "password": "secret"}'),
+    "v3 role": ("POST", "/v3/auth/role/add", b'{"name": "app"}'),
+}
 ORDERS = ("together", "first one first", "second one first")
 
 
@@ -89,6 +96,8 @@ def live_through(cluster, past):
     if past == "expired lock":
         assert put(member)
         assert member.request("DELETE", "/v2/keys/lock").status == 200
+    elif past in ACCOUNTS:
+        assert member.request(*ACCOUNTS[past]).status < 300
     elif "empty" not in past:
         write_keys(member)
     if past == "restored":
@@ -175,7 +184,7 @@ def writing(members):
 def test_only_the_one_store_with_keys_serves(tmp_path, stores, listing, pasts, order):
     with listing_each_other(tmp_path, listing, map(stores, pasts)) as members:
         holders = [one for one, past in zip(members, pasts, strict=True) if "empty" not in past]
-        finding = ("neither has had a key", "only that cluster has had", "both have had")
+        finding = ("neither has had data", "only that cluster has had", "both have had")
         stopped = [one for one in members if holders != [one]]
         if order == "together":
             for member in members:
@@ -201,16 +210,30 @@ def test_an_empty_store_does_not_take_over_and_joins_once_it_is_moved_aside(tmp_
     with listing_each_other(tmp_path, "join", map(stores, ("keys", "empty"))) as (holder, empty):
         holder.start()
         empty.launch()
-        wait_for_reason(empty, "only that cluster has had keys")
+        wait_for_reason(empty, "only that cluster has had data")
         for member in (holder, empty):
             member.stop()
         empty.launch()
-        wait_for_reason(empty, "it has found another cluster with keys")
+        wait_for_reason(empty, "it has found another cluster with data")
         assert keys_of(holder.start()) == KEYS
 
         empty.stop()
         empty.data_dir.rename(tmp_path / "aside")
         assert keys_of(empty.start()) == KEYS
+
+
+@pytest.mark.parametrize("past", ACCOUNTS)
+def test_a_store_with_only_a_root_password_does_not_stop_one_with_accounts(tmp_path, stores, past):
+    password_file = tmp_path / "password"
+    password_file.write_text("correct horse battery")
+    password_file.chmod(0o600)
+    with listing_each_other(tmp_path, "new", map(stores, (past, "empty"))) as (holder, empty):
+        empty.options += (f"--root-password-file={password_file}",)
+        empty.start()
+        holder.launch()
+        wait_for_reason(empty, "only that cluster has had")
+        holder.wait_ready()
+        assert put(holder)
 
 
 def test_a_member_stops_beside_a_lone_store_with_the_previous_release(tmp_path, stores):

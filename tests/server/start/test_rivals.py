@@ -33,10 +33,10 @@ KINSHIPS = {
     "both forced": (SINGLE, PEER._replace(stores={"b": "2"}), Kinship.SEPARATE),
 }
 
-KEYS = Presence(SINGLE, has_had_keys=True, is_serving=False)
-EMPTY = KEYS._replace(has_had_keys=False)
-RIVAL = Presence(Roster("d", "b", {"b": "2"}), has_had_keys=True, listed_urls=frozenset({OWN_URL}))
-EMPTY_RIVAL = RIVAL._replace(has_had_keys=False)
+KEYS = Presence(SINGLE, has_had_data=True, is_serving=False)
+EMPTY = KEYS._replace(has_had_data=False)
+RIVAL = Presence(Roster("d", "b", {"b": "2"}), has_had_data=True, listed_urls=frozenset({OWN_URL}))
+EMPTY_RIVAL = RIVAL._replace(has_had_data=False)
 MINORITY = RIVAL._replace(has_quorum=False)
 PREVIOUS_RELEASE = Presence(RIVAL.roster)
 
@@ -73,9 +73,9 @@ VERDICTS = {
     "an empty rival has yet to stop": (beside(KEYS, EMPTY_RIVAL), "Hold.*only this member has"),
     "an empty rival has stopped": (beside(KEYS, EMPTY_RIVAL._replace(is_serving=False)), "Serve"),
     "an empty rival will not stop": (beside(KEYS, unrelated(EMPTY_RIVAL)), "Serve"),
-    "it has got keys since": (beside(KEYS, has_met_keys=True), "Serve"),
+    "it has got keys since": (beside(KEYS, has_met_data=True), "Serve"),
     "empty, beside keys": (beside(EMPTY, EMPTY_RIVAL, RIVAL), "Stop.*only that.*lasting=True"),
-    "empty, and the keys are down": (beside(EMPTY, has_met_keys=True), "Stop.*has found"),
+    "empty, and the keys are down": (beside(EMPTY, has_met_data=True), "Stop.*has found"),
     "both are empty": (beside(serving(EMPTY), EMPTY_RIVAL), "Stop.*neither.*lasting=False"),
     "empty, beside release 2.1": (beside(EMPTY, PREVIOUS_RELEASE), "Stop.*never.*lasting=False"),
     "empty, and nothing runs": (beside(EMPTY), "Serve"),

@@ -162,11 +162,11 @@ async def _check_outcome(world: World, holders: list[Node]) -> None:
         if node in serving:
             continue
         if node in holders:
-            finding = "both have had keys"
+            finding = "both have had data"
         elif holders:
-            finding = "only that cluster has had keys"
+            finding = "only that cluster has had data"
         else:
-            finding = "neither has had a key"
+            finding = "neither has had data"
         if finding not in (reason := await node.complaints()):
             fail(f"{node} does not say '{finding}': {reason}")
 

@@ -44,7 +44,7 @@ MUTANTS = {
     "an empty store forgets the keys that it has met": (
         "an_empty_store_starts_a_moment_sooner",
         "has taken over while",
-        "OtherClusters._remember_keys = do_nothing",
+        "OtherClusters._remember_data = do_nothing",
     ),
     "a store with keys does not wait for an empty one to stop": (
         "an_empty_store_that_serves_stops_before_the_other_begins",
@@ -59,7 +59,7 @@ MUTANTS = {
     "an empty store stops one with keys": (
         "an_empty_store_that_lists_nobody_stops_no_member",
         "does not serve beside an empty store",
-        "OtherClusters._find_keys = lambda _: True",
+        "OtherClusters._find_data = lambda _: True",
     ),
     "outdated flags stop a cluster that has shrunk": (
         "a_reused_address_stops_no_cluster_that_has_shrunk",
