@@ -35,6 +35,7 @@ HAS_MET_DATA: Final = (
     "it is a cluster of one that has never had data, and it has found another cluster with data at"
     " an address in its flags"
 )
+_RESTORING: Final = f"see {MANUAL}/runbooks/restore-from-backup.md"
 _TWO_CLUSTERS: Final = f"see {MANUAL}/runbooks/two-clusters.md"
 _UNRELATED_REMEDY: Final = "if the two are unrelated, remove that address from the flags instead"
 GIVE_WAY_REMEDY: Final = (
@@ -123,18 +124,18 @@ def explain_listing(url: str) -> str:
 
 
 def explain_backup(settings: Settings, url: str) -> str:
-    """A backup exists. Only the remedies that work with the member's settings are named."""
+    """A backup exists. The remedy is the runbook's, which depends on the member's settings."""
     finding = f"{url} has the backup of an earlier cluster"
     if settings.is_sole or settings.has_join:
         return (
-            f"no member has data, but {finding}; give the members their disks back, or restart all"
-            " of them with --if-empty=restore, which loses the writes that were not shipped, or"
-            " with --if-empty=new"
+            f"no member has data, but {finding}; give the members their disks back, or stop them"
+            " and run 'etcdpy restore' for one, which loses the writes that were not shipped"
+            f" ({_RESTORING}), or restart all of them with --if-empty=new to begin without data"
         )
     return (
         f"no member with data responds, but {finding}; start the members that have data, or"
         " give them their disks back; if all disks are lost, stop the members and run 'etcdpy"
-        " restore' for each (--if-empty=restore needs --join), or restart all of them with"
+        f" restore' for each ({_RESTORING}#restore-a-cluster), or restart all of them with"
         " --if-empty=new to begin without data"
     )
 

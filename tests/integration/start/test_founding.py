@@ -93,7 +93,7 @@ def test_a_single_member_waits_for_a_decision_about_its_backup(tmp_path, options
         (member,) = cluster.start().members
         lose_all_disks(cluster)
         member.launch()
-        wait_for_reason(member, "--if-empty=restore")
+        wait_for_reason(member, "'etcdpy restore' for one")
         member.wait_for_log(HAS_BACKUP)
         assert member.request("GET", "/livez").status == 200
 

@@ -43,7 +43,7 @@ def test_after_all_disks_are_lost_one_member_restores_with_the_operators_consent
         old_timelines = {path.name for path in backup.glob("2*")}
         relaunch(cluster)
         for member in cluster.members:
-            wait_for_reason(member, "restart all of them with --if-empty=restore")
+            wait_for_reason(member, "'etcdpy restore' for one")
 
         relaunch(cluster, "--if-empty=restore")
         cluster.wait_for_voters(cluster.members)

@@ -112,7 +112,7 @@ ROWS = {
         (JOIN, among(*ALL_NEW[:2], empty(3)), "m3 has belonged .* empty all"),
         (JOIN, among(*ALL_EMPTY, backup=BACKUP), "has a usable store"),
         (backed_up(JOIN), among(lost(Loss.DAMAGED), backup=BACKUP), "m1 has belonged"),
-        (backed_up(JOIN), among(*ALL_EMPTY, backup=BACKUP), "--if-empty=restore, which"),
+        (backed_up(JOIN), among(*ALL_EMPTY, backup=BACKUP), "'etcdpy restore' for one"),
         (RESTORING, among(*ALL_EMPTY, backup=NO_BACKUP), "has a usable store.*directories.,"),
         (RESTORING, among(*ALL_EMPTY, backup=Backup("/b")), "checking .*LIST_BACKUP"),
         (RESTORING, among(empty(1), backup=BACKUP), "knows of no other member"),
@@ -163,9 +163,9 @@ ROWS = {
         (RESTORING, among(*ALL_NEW, backup=UNREADABLE._replace(is_current=False)), "cannot check"),
     ],
     "Backup exists": [
-        (backed_up(SOLE), seen(backup=BACKUP), "restart all of them with --if-empty=restore"),
+        (backed_up(SOLE), seen(backup=BACKUP), "for one, .*restore-from-backup.md"),
         (backed_up(PLAIN), seen(backup=BACKUP, diallers=URLS[1:2]), "'etcdpy restore' for each"),
-        (backed_up(JOIN), among(*ALL_NEW, backup=BACKUP), "with --if-empty=restore, which"),
+        (backed_up(JOIN), among(*ALL_NEW, backup=BACKUP), "'etcdpy restore' for one"),
     ],
     "Listening": [
         (REPAIR, seen(responses=None), Wait()),

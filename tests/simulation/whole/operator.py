@@ -22,7 +22,7 @@ REPLACE = re.compile(
 EMPTY = re.compile(r"(empty|remove) (its|the|all|this member's) data[ -]dir|data-dir .* removed")
 UPDATE = re.compile(r"member update ([0-9a-f]+) --peer-urls")
 RECOVER = re.compile(r"etcdpy recover")
-RESTORE = re.compile(r"--if-empty=restore")
+RESTORE = re.compile(r"restore-from-backup\.md")
 RESTART = re.compile(r"each machine that may have data .* restart this member")
 #: Of forced members that have removed each other. `_rebuild` picks the one with the most data.
 CHOOSE = re.compile(r"stop all members, and continue with one of them")

@@ -85,7 +85,7 @@ async def a_sole_member_restores_its_backup_only_on_request(seed: int) -> World:
     await asyncio.sleep(10)  # the writes are shipped
     world.wipe(node)
     node.start()
-    await expect_wait(world, [node], "--if-empty=restore")
+    await expect_wait(world, [node], "'etcdpy restore' for one")
     await node.stop()
     node.start(if_empty="restore")
     await world.expect_service([node], "after the restore")

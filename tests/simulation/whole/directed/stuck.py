@@ -65,7 +65,7 @@ async def members_that_lost_their_disks_in_turn_name_the_backup(seed: int) -> Wo
     for node in world.nodes:
         node.start()
     for node in world.nodes:
-        await _expect_advice(world, node, "--if-empty=restore")
+        await _expect_advice(world, node, "'etcdpy restore' for one")
     for node in world.nodes:
         await node.stop()
         node.start(if_empty="restore")
