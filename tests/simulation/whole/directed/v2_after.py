@@ -2,6 +2,7 @@
 
 import asyncio
 
+from etcdpy.base.error_texts import KEY_NOT_FOUND
 from etcdpy.server.member import left_behind
 from tests.simulation.whole import faults, product
 from tests.simulation.whole.directed.v2 import _start
@@ -38,7 +39,7 @@ async def _install_snapshot(seed: int) -> World:
     leader, node, _ = await list_voters(world)
     for key in ("/quiet", "/changed", "/gone/a", "/list/a"):
         index = await put(world, key, value="old")
-    wanted = {"/changed": "new", "/gone/": "", "/list/": "a=old\nb=new\n"}
+    wanted = {"/changed": "new", "/gone/": KEY_NOT_FOUND, "/list/": "a=old\nb=new\n"}
     quiet, *waits = (
         world.spawn(raw(node, "GET", f"{path}?after={index}", timeout_s=WAIT_S / 2))
         for path in ("/quiet", *wanted)
@@ -55,7 +56,8 @@ async def _install_snapshot(seed: int) -> World:
     responses = await asyncio.gather(*waits)
     if not any("finished applying incoming snapshot" in line for line in node.process.output):
         fail("the member has installed no snapshot")
-    if [response and response.body for response in responses] != [*wanted.values()]:
+    outcomes = [response and (response.error_code or response.body) for response in responses]
+    if outcomes != [*wanted.values()]:
         fail(f"waits get {responses} from a member that installs a snapshot")
     await asyncio.sleep(1.0)
     await put(world, "/quiet", value="new")
