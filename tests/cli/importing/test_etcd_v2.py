@@ -164,6 +164,7 @@ def test_the_rebuilt_store_is_what_etcd_served(source: Source, has_snapshot: boo
     assert _matches(b"secret", users.get_user("root").password)
 
 
+@pytest.mark.live
 def test_each_snapshot_equals_the_log_before_it(source: Source) -> None:
     assert len(source.snapshots) > 1
     for index, data in source.snapshots.items():

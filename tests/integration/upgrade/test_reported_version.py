@@ -107,7 +107,7 @@ def test_a_mixed_cluster_agrees_on_the_version_of_the_released_member(tmp_path: 
         assert versions(joining.peer_url) == agreed
 
 
-@pytest.mark.skipif(not Kind.ETCD.is_present(), reason="etcd is not on PATH")
+@pytest.mark.live
 def test_the_hash_at_the_compacted_revision_is_that_of_a_restarted_etcd(tmp_path: Path) -> None:
     found = []
     for kind in (Kind.ETCD, Kind.ETCDPY):
