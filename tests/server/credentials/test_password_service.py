@@ -15,7 +15,7 @@ def test_an_unexpected_error_fails_only_its_call(monkeypatch: pytest.MonkeyPatch
         reported = []
         loop.set_exception_handler(lambda _, context: reported.append(context["message"]))
         waiter = loop.create_future()
-        PasswordService(4).hash("password", waiter)
+        PasswordService(4).hash("password", b"", waiter)
         with pytest.raises(EtcdError, match="failed to hash or check the password"):
             await asyncio.wait_for(waiter, 30)
         assert reported == ["failed to hash or check a password"]

@@ -258,7 +258,7 @@ def test_the_password_service_calls_back_with_its_results(monkeypatch: pytest.Mo
 
     async def ask() -> None:
         secrets = PasswordService(4)
-        secrets.hash("pw", responses)
+        secrets.hash("pw", b"", responses)
         await results_seen(1)
         hashed = str(responses.results_seen[0]).encode()
         assert hashed.startswith(b"$2a$04$")
@@ -266,7 +266,7 @@ def test_the_password_service_calls_back_with_its_results(monkeypatch: pytest.Mo
             secrets.check(stored, password, responses, b"bob", None)
             await results_seen(count)
         monkeypatch.setattr(passwords, "WAITING_MAX", 0)
-        secrets.hash("pw", responses)
+        secrets.hash("pw", b"", responses)
         await results_seen(5)
 
     asyncio.run(ask())

@@ -153,8 +153,7 @@ def test_an_unclean_path_does_not_bypass_authorization(server: MemberThread, pat
         assert exchange(server.port, request(method, path)).status == 301
 
 
-def test_a_watch_stays_open_after_its_user_is_deleted(server: MemberThread) -> None:
-    """As in etcd, permissions are checked only when a request arrives."""
+def test_a_watch_ends_when_its_password_changes(server: MemberThread) -> None:
     enable(server)
     assert ask(server, b"DELETE", b"/roles/guest", ROOT).status == 200
     with connect(server.port) as watch:
@@ -166,7 +165,9 @@ def test_a_watch_stays_open_after_its_user_is_deleted(server: MemberThread) -> N
         form = b"Content-Type: application/x-www-form-urlencoded\r\n"
         wrote = exchange(server.port, request(b"PUT", b"/v2/keys/a", other + form, b"value=1"))
         assert wrote.status == 201
-        assert b'"action":"set"' in read_all(watch)
+        received = read_all(watch)
+        assert b'"errorCode":110' in received
+        assert b'"action"' not in received
 
 
 @pytest.mark.interpreted

@@ -243,9 +243,9 @@ def test_a_user_deleted_during_an_update_stays_deleted(
         await changes.create_user(User("bob", "pw"))
         real = backend.access.v2.passwords.hash
 
-        async def hash_slowly(password: str) -> str:
+        async def hash_slowly(password: str, current: str) -> str:
             await changes.delete_user("bob")
-            return await real(password)
+            return await real(password, current)
 
         monkeypatch.setattr(backend.access.v2.passwords, "hash", hash_slowly)
         with pytest.raises(EtcdError) as caught:
