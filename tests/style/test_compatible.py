@@ -14,6 +14,7 @@ from tests.harness.releases import PREVIOUS, read_released
 from tests.style.files import ROOT
 from tests.style.repositories import commit, git
 from tools.compatible.__main__ import ALLOWED, main
+from tools.compatible.edits import is_edited
 from tools.compatible.project import drop_imports, follow_moves
 from tools.compatible.results import Results, find_problems, read_allowed
 
@@ -80,7 +81,9 @@ def test_only_edited_and_deleted_tests_run_by_default(release, tmp_path, capsys)
     table = Path("tests/client/test_table.py")
     table.write_text(f"{PUBLIC}CASES = [1, 2]\ndef test_cases(): assert CASES\n")
     Path("tests/client/test_deleted.py").write_text(f"{PUBLIC}def test_deleted(): pass\n")
+    # These import the removed module, so they cannot be part of the new release.
     Path("tests/client/test_removed.py").unlink()
+    Path("tests/tree/test_internal.py").unlink()
     git(tmp_path, "add", "tests")
     options = ["--against", commit(tmp_path), "--allowed=allowed", "--list"]
     marked = "@pytest.mark.slow\ndef test_kept(): pass\n"
@@ -93,6 +96,24 @@ def test_only_edited_and_deleted_tests_run_by_default(release, tmp_path, capsys)
         "tests/client/test_edits.py::test_edited",
         "tests/client/test_table.py::test_cases",
     ]
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "counts"),
+    [
+        ("", "pytestmark = pytest.mark.slow", False),
+        ("pytestmark = MARK", "pytestmark = [pytest.mark.slow, MARK]", False),
+        ("pytestmark = MARKS", "pytestmark = [pytest.mark.slow, *MARKS]", False),
+        ("pytestmark = [A, B]", "pytestmark = [\n    A,\n    B,\n    pytest.mark.slow,\n]", False),
+        ("pytestmark = cases(1, 2)", "pytestmark = [pytest.mark.slow, cases(1)]", True),
+        ("", "pytestmark = pytest.mark.skip", True),
+    ],
+)
+def test_of_the_markers_of_a_module_only_slow_is_no_edit(tmp_path, before, after, counts):
+    for project, markers in (("old", before), ("new", after)):
+        (tmp_path / project).mkdir()
+        (tmp_path / project / "test_a.py").write_text(f"{markers}\ndef test_it(): pass\n")
+    assert is_edited("test_a.py::test_it", tmp_path / "old", tmp_path / "new") == counts
 
 
 def test_a_commit_is_tested_without_the_changes_in_the_working_tree(release):

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from functools import cache
 from pathlib import Path
 
-_SLOW_MARKER = re.compile(r"(?m)^ *(@|pytestmark = )pytest\.mark\.slow\n|pytest\.mark\.slow, ")
+_SLOW_MARKER = "pytest.mark.slow"
 #: Every test uses it to start members, and it states no expectations.
 _HARNESS = "tests.harness"
 
@@ -39,9 +39,23 @@ def _list_helpers(module: Path) -> list[str]:
     return [f"{name.replace('.', '/')}.py" for name in names if not name.startswith(_HARNESS)]
 
 
-def _read_statements(path: Path) -> Iterator[ast.stmt]:
+def _read_statements(path: Path) -> Iterator[ast.AST]:
+    """Yield a module's statements, and then one list of its own markers, which may be empty."""
     source = path.read_text() if path.exists() else ""
-    for statement in ast.parse(_SLOW_MARKER.sub("", source)).body:
-        # An expression at the top level is a docstring.
-        if not isinstance(statement, ast.Import | ast.ImportFrom | ast.Expr):
-            yield statement
+    markers = []
+    for statement in ast.parse(source.replace(f"@{_SLOW_MARKER}\n", "\n")).body:
+        match statement:
+            case ast.Assign(targets=[ast.Name(id="pytestmark")]):
+                markers = _list_markers(statement.value)
+            # An expression at the top level is a docstring.
+            case ast.Import() | ast.ImportFrom() | ast.Expr():
+                pass
+            case _:
+                yield statement
+    yield ast.List([marker for marker in markers if ast.unparse(marker) != _SLOW_MARKER])
+
+
+def _list_markers(value: ast.expr) -> list[ast.expr]:
+    """Return the same for `MARKS` and `[*MARKS]`, because a further marker needs the list."""
+    items = value.elts if isinstance(value, ast.List) else [value]
+    return [item.value if isinstance(item, ast.Starred) else item for item in items]
