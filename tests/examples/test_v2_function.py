@@ -41,6 +41,21 @@ def test_a_value_arrives_exactly(reader: Reader) -> None:
             (reader.directory / "copy").unlink()
 
 
+def test_only_the_body_goes_to_the_output_file(reader: Reader) -> None:
+    reader.put("/k", "1")
+    assert "X-Etcd-Index: " in run(reader, "sh", "v2 /raw/k -D - -o file")
+    assert reader.read("file") == "1"
+
+
+def test_the_caller_may_use_noclobber_and_any_descriptor(reader: Reader) -> None:
+    reader.put("/k", "1")
+    (reader.directory / "file").write_text("old")
+    line = "v2 /raw/k; v2 /raw/k -o file; v2 /raw/k -o /dev/fd/9 9> ninth"
+    assert run(reader, "sh -eC", line) == "1"
+    assert reader.read("file") == "1"
+    assert reader.read("ninth") == "1"
+
+
 def test_a_stream_is_not_held_back(reader: Reader) -> None:
     index = reader.put("/k", "first")
     watch = f"/keys/k?wait=true&stream=true&waitIndex={index}"
