@@ -14,6 +14,7 @@ import signal
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack
 from pathlib import Path
+from time import monotonic
 
 from etcdpy.base.errors import ConfigError
 from etcdpy.base.go.urls import parse_initial_cluster
@@ -43,6 +44,7 @@ from etcdpy.server.member.http_limits import limits_of
 from etcdpy.server.monitoring.metrics.exposition import render
 from etcdpy.server.proxy.v2.failover import Director, Members
 from etcdpy.server.proxy.v2.metrics import PROXY
+from etcdpy.server.proxy.v2.reachable import select_urls
 from etcdpy.server.proxy.v2.refresher import ClusterUrls, Refresher, UnknownClusterError
 from etcdpy.server.proxy.v2.routing import Routing
 from etcdpy.server.proxy.v2.server import ProxyServer
@@ -198,7 +200,11 @@ async def _fetch_description(
         running = await describe_cluster(urls, tls, thinner)
     except ConfigError as error:
         raise UnknownClusterError(str(error)) from error
-    return ClusterUrls(
-        tuple(sorted(url for member in running.members for url in member.peer_urls)),
-        tuple(sorted(url for member in running.members for url in member.client_urls)),
-    )
+    cluster = await select_urls(running.members, urls)
+    if not cluster.client_urls and any(member.client_urls for member in running.members):
+        log.log(
+            thinner.level_for("loopback URLs", monotonic(), logging.WARNING),
+            "proxy: the members advertise only loopback client URLs, but do not seem to run on"
+            " this machine; give them --advertise-client-urls that the proxy can reach",
+        )
+    return cluster

@@ -55,7 +55,7 @@ async def describe_own_mismatch(cert_file: str, source: str, host: str) -> str:
         names = certificate.names
         with suppress(OSError):  # which includes the timeout
             async with asyncio.timeout(_OWN_TIMEOUT_S):
-                sources = [source] if source else _find_sources(await resolve(host))
+                sources = [source] if source else find_sources(await resolve(host))
                 if sources and all([await describe_source_mismatch(names, ip) for ip in sources]):
                     return (
                         f"this member dials from {' or '.join(sources)}, but its certificate"
@@ -64,7 +64,7 @@ async def describe_own_mismatch(cert_file: str, source: str, host: str) -> str:
     return ""
 
 
-def _find_sources(ips: Sequence[str]) -> list[str]:
+def find_sources(ips: Sequence[str]) -> list[str]:
     """Return the local addresses of the routes to `ips`. This sends no packet."""
     sources = set()
     for ip in ips:
