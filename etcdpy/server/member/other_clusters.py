@@ -195,7 +195,9 @@ class OtherClusters:
             frozenset(self._own_urls),
             neighbours,
             tuple(sorted(silent_urls)),
-            has_shrunk=bool(removed_ids(self._replica.tree)),
+            removed_ids=frozenset(
+                f"{member_id:x}" for member_id in removed_ids(self._replica.tree)
+            ),
             has_met_data=self._bindings.records.has_met_data,
             asked_for_s=running_loop().time() - self._began_s,
         )

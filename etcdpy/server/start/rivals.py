@@ -28,7 +28,7 @@ class Neighbourhood(NamedTuple):
     own_urls: frozenset[str]  # all the ways in which another member's flags may list it
     neighbours: Mapping[str, Presence]  # by URL, without the member itself
     silent_urls: tuple[str, ...] = ()
-    has_shrunk: bool = False  # its cluster has removed a member
+    removed_ids: frozenset[str] = frozenset()  # the members that its cluster has removed, in hex
     has_met_data: bool = False  # it has been stopped with `Stop.is_lasting` before
     asked_for_s: float = 0.0  # since the first round
 
@@ -63,14 +63,18 @@ def judge_rivals(found: Neighbourhood) -> Serve | Hold | Stop:
 
 
 def _is_rival(found: Neighbourhood, other: Presence) -> bool:
-    # A parted member learns of its removal as soon as it dials this one.
-    if other.is_loading or find_kinship(found.own.roster, other.roster) is not Kinship.SEPARATE:
+    if other.is_loading:
+        return False
+    # A removed member learns of that as soon as it dials this one. Any other parted member was
+    # added later, so this store is an old copy, and the cluster has continued without it.
+    is_parted = find_kinship(found.own.roster, other.roster) is Kinship.PARTED
+    if is_parted and other.roster.member_id in found.removed_ids:
         return False
     # After a restore, an old machine starts its member as soon as it is powered on.
     if found.own.is_serving and found.own.has_had_data and not other.has_quorum:
         return False
     # The flags of a cluster that has shrunk still list machines that may have been reused since.
-    return not found.has_shrunk or _may_list_member(found, other)
+    return not found.removed_ids or _may_list_member(found, other)
 
 
 def _may_list_member(found: Neighbourhood, other: Presence) -> bool:

@@ -301,6 +301,23 @@ def test_an_added_member_does_not_serve_the_store_of_its_first_try(tmp_path, sto
         assert keys_of(second) == KEYS
 
 
+def test_a_copy_from_before_the_cluster_grew_does_not_serve(tmp_path):
+    with Cluster(Kind.ETCDPY, tmp_path, 1) as cluster:
+        (first,) = cluster.start().members
+        assert put(first)
+        first.stop()
+        shutil.copytree(first.data_dir, tmp_path / "copy")
+        first.start()
+        cluster.restart([second := cluster.add()])
+        first.kill()
+        shutil.rmtree(first.data_dir)
+        (tmp_path / "copy").rename(first.data_dir)
+        first.peers = [f"{one.name}={one.peer_url}" for one in (first, second)]
+        first.launch()
+        wait_for_reason(first, f"{second.peer_url} in its flags belongs to another cluster")
+        assert not put(first)
+
+
 def test_a_single_member_starts_beside_an_empty_one_that_waits_to_found_a_cluster(tmp_path):
     with Cluster(Kind.ETCDPY, tmp_path, 2) as cluster:
         first, second = cluster.members

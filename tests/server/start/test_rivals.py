@@ -39,6 +39,7 @@ RIVAL = Presence(Roster("d", "b", {"b": "2"}), has_had_data=True, listed_urls=fr
 EMPTY_RIVAL = RIVAL._replace(has_had_data=False)
 MINORITY = RIVAL._replace(has_quorum=False)
 PREVIOUS_RELEASE = Presence(RIVAL.roster)
+SHRUNK = frozenset("b")
 
 
 def serving(own):
@@ -65,10 +66,17 @@ VERDICTS = {
     "an old machine is powered on": (beside(serving(KEYS), MINORITY), "Serve"),
     "the rival's quorum may need this machine": (beside(KEYS, MINORITY), "Stop"),
     "empty, beside a minority": (beside(serving(EMPTY), MINORITY), "Stop.*lasting=True"),
-    "a removed member runs": (beside(KEYS, RIVAL._replace(roster=PEER)), "Serve"),
-    "shrunk, and the address is reused": (beside(KEYS, unrelated(RIVAL), has_shrunk=True), "Serve"),
-    "shrunk, and listed": (beside(KEYS, RIVAL, has_shrunk=True), "Stop"),
-    "shrunk, and perhaps listed": (beside(KEYS, PREVIOUS_RELEASE, has_shrunk=True), "Stop"),
+    "a removed member runs": (
+        beside(KEYS, RIVAL._replace(roster=PEER), removed_ids=SHRUNK),
+        "Serve",
+    ),
+    "a copy from before the cluster grew": (beside(KEYS, RIVAL._replace(roster=PEER)), "Stop"),
+    "shrunk, and the address is reused": (
+        beside(KEYS, unrelated(RIVAL), removed_ids=SHRUNK),
+        "Serve",
+    ),
+    "shrunk, and listed": (beside(KEYS, RIVAL, removed_ids=SHRUNK), "Stop"),
+    "shrunk, and perhaps listed": (beside(KEYS, PREVIOUS_RELEASE, removed_ids=SHRUNK), "Stop"),
     "an empty rival appears": (beside(serving(KEYS), EMPTY_RIVAL), "Serve"),
     "an empty rival has yet to stop": (beside(KEYS, EMPTY_RIVAL), "Hold.*only this member has"),
     "an empty rival has stopped": (beside(KEYS, EMPTY_RIVAL._replace(is_serving=False)), "Serve"),

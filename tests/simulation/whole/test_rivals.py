@@ -64,7 +64,7 @@ MUTANTS = {
     "outdated flags stop a cluster that has shrunk": (
         "a_reused_address_stops_no_cluster_that_has_shrunk",
         "was stopped",
-        "judge_with(lambda found: found._replace(has_shrunk=False))",
+        "judge_with(lambda found: found._replace(removed_ids=frozenset()))",
     ),
 }
 
