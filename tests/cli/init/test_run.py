@@ -184,6 +184,26 @@ def test_the_upgrade_guides_first_block_names_a_member_without_a_join_token(comm
 
 
 @pytest.mark.slow
+def test_the_upgrade_guides_first_block_names_what_a_single_member_lists():
+    """The block reads only the process's flags and variables, so a shell stands in for it."""
+    single, several = check_previous_release("""
+        etcdctl() { echo "$MEMBERS"; }; export -f etcdctl
+        own=http://a:2380
+        coproc ETCD_JOIN=$own,http://b:2380 sh -c 'echo; read line' \\
+            --initial-cluster a=$own,c=http://c:2380 --listen-peer-urls http://0.0.0.0:2380
+        export MAIN_PID=$!
+        read -u ${COPROC[0]}
+        export MEMBERS="1, started, a, $own, http://a:2379, false"
+        check
+        MEMBERS+=$'\\n2, started, d, http://d:2380, http://d:2379, false'
+        check
+    """)
+    named = re.findall(r"TO DO: check (.*) on 127\.0\.0\.1", single)
+    assert sorted(named) == ["http://b:2380", "http://c:2380"]
+    assert "TO DO: check" not in several
+
+
+@pytest.mark.slow
 def test_the_line_for_cron_prints_only_problems(tmp_path):
     init("prod", *LOOPBACK, "--mail-to=root", "--accept=disk")  # the disk here may be nearly full
     table = Path("prod", LOOPBACK[0], "etcdpy.cron").read_text()
