@@ -69,7 +69,7 @@ GROWING = """
     from etcdpy.base.system import garbage_collector
     from etcdpy.cli.serve import memory_keeper
     from etcdpy.http.messages.wire import text
-    from etcdpy.server.member import cluster
+    from etcdpy.server.member import cluster, preload
     from etcdpy.server.router import Router
 
     kept, seen = [], {"checks": 0, "pauses_s": []}
@@ -97,6 +97,7 @@ GROWING = """
     cluster.prepare_pause = note
     memory_keeper.CHECK_S = memory_keeper.GROWTH_S = 0.02
     garbage_collector.SLOW_S = 60  # a busy machine must not cause a freeze
+    preload.start = preload.load  # or its modules could count as growth
 """
 
 
