@@ -143,17 +143,25 @@ def _split_assert_rewriting(session: pytest.Session) -> None:
     first run, each worker therefore rewrites only a part of the modules.
     """
     worker = getattr(session.config, "workerinput", None)
-    if worker and session.config.args_source is pytest.Config.ArgsSource.TESTPATHS:
+    if worker:
         number = int(worker["workerid"].removeprefix("gw"))
         count = worker["workercount"]
-        is_ignored = partial(session.config.hook.pytest_ignore_collect, config=session.config)
-        paths = sorted(
-            one for one in TESTS.rglob("test_*.py") if not is_ignored(collection_path=one)
-        )
+        paths = sorted(_find_test_modules(session.config))
         first = len(paths) * number // count
         for path in paths[first:] + paths[:first]:
             with suppress(Exception, pytest.skip.Exception):  # collection reports the error
                 import_module(".".join(path.relative_to(TESTS.parent).with_suffix("").parts))
+
+
+def _find_test_modules(config: pytest.Config) -> Iterator[Path]:
+    """Yield the modules that pytest will collect in the folders on its command line."""
+    given = {Path(argument).resolve() for argument in config.args}
+    is_ignored = partial(config.hook.pytest_ignore_collect, config=config)
+    for path in TESTS.rglob("test_*.py"):
+        folders = [folder for folder in path.parents if folder.is_relative_to(TESTS)]
+        is_left_out = any(is_ignored(collection_path=one) for one in (path, *folders))
+        if given.intersection(folders) and not is_left_out:
+            yield path
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
@@ -162,7 +170,7 @@ def pytest_itemcollected(item: pytest.Item) -> None:
     test, _, case = item.nodeid.removeprefix("tests/").removesuffix("]").partition("[")
     if "etcd" in case.split("-") and {test, test.partition("::")[0]} & REFERENCE_IN_SOAK:
         item.add_marker(pytest.mark.soak)
-    if _is_campaign(item):
+    if _is_campaign(item) or item.get_closest_marker("heavy"):
         item.add_marker(pytest.mark.slow)
 
 

@@ -4,7 +4,8 @@
 # lists of the committed files that it reads, so a step is repeated only if one of those changes.
 
 QUALIFY := build/qualify
-STEPS := files simulator package-tests installations kubernetes patroni faults clients old-data compare
+STEPS := files simulator checkout-tests package-tests installations kubernetes patroni faults clients \
+    old-data compare
 VERSION_NOW = $(shell sed -n 's/^__version__ = "\(.*\)"/\1/p' etcdpy/base/versions.py)
 FIRST_SEED ?= $(shell shuf --input-range=100000-999999999 --head-count=1)
 
@@ -21,7 +22,7 @@ RUN_TOGETHER = $(MAKE) --no-print-directory --keep-going --output-sync=target --
 .PHONY: qualify
 qualify: $(DEV_STAMP) programs
 	@test -z "$$(git status --porcelain)" || { echo 'commit or remove your changes first' >&2; exit 1; }
-	$(RUN_TOGETHER) $(addprefix $(QUALIFY)/,files simulator)
+	$(RUN_TOGETHER) $(addprefix $(QUALIFY)/,files simulator checkout-tests)
 	$(RUN_TOGETHER) $(addprefix $(QUALIFY)/,package-tests)
 	$(RUN_TOGETHER) $(addprefix $(QUALIFY)/,installations kubernetes patroni)
 	$(RUN_TOGETHER) $(addprefix $(QUALIFY)/,faults clients old-data)
@@ -72,10 +73,15 @@ $(TESTED)/.ready: $(QUALIFY)/files $(call inputs,ALL_TESTS BENCHMARKS) tools/cop
 $(QUALIFY)/simulator: $(call inputs,CODE TEST_HELPERS)
 	$(IN_CHECKOUT) -m tests.simulation.whole --first $(FIRST_SEED) --enumerate --time 900 && $(PASSED)
 
-# The folders that it leaves out test the checkout, or need its pure Python.
+# These folders test the checkout, or need its pure Python. CI has run all but their heavy tests.
+CHECKOUT_FOLDERS := $(addprefix tests/,deploy packaging simulation style)
+$(QUALIFY)/checkout-tests: $(call inputs,CODE ALL_TESTS)
+	$(IN_CHECKOUT) $(STRICT_PYTEST) -m heavy $(CHECKOUT_FOLDERS) && \
+	    $(IN_CHECKOUT) $(STRICT_PYTEST) -m 'heavy and interpreted' && $(PASSED)
+
 $(QUALIFY)/package-tests: $(call inputs,CODE ALL_TESTS) | $(TESTED)/.ready
-	(export ETCDPY_SEED=0 GOMAXPROCS=1; $(ON_PACKAGE) $(STRICT_PYTEST) -n $(JOBS) -m '$(CI_TESTS)' \
-	    $(patsubst %,--ignore=tests/%,deploy packaging simulation style)) && $(PASSED)
+	(export ETCDPY_SEED=0 GOMAXPROCS=1; $(ON_PACKAGE) $(STRICT_PYTEST) -n $(JOBS) -m '$(NO_CAMPAIGNS)' \
+	    $(CHECKOUT_FOLDERS:%=--ignore=%)) && $(PASSED)
 
 $(QUALIFY)/installations: $(QUALIFY)/files $(call inputs,TEST_HELPERS INSTALLATION_TESTS)
 	ETCDPY_DIST=dist $(IN_CHECKOUT) $(STRICT_PYTEST) -n 2 $(INSTALLATION_TESTS) && $(PASSED)

@@ -52,7 +52,7 @@ soak-acceptance:
 # CI has pure Python on the oldest version, and compares with etcd 3.5.
 soak-versions:
 	$(MAKE) test-all PYTHON=$(PROGRAMS)/bin/python$(lastword $(VERSIONS))
-	$(MAKE) test-all REFERENCE=none ARGS="-m '(live or needs) and not etcd_3_4 and $(CI_TESTS)'"
+	$(MAKE) test-all REFERENCE=none ARGS="-m '(live or needs) and not etcd_3_4 and $(NO_CAMPAIGNS)'"
 
 soak-systemd:
 	tests/deploy/first_week.sh .

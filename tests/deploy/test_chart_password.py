@@ -60,6 +60,7 @@ def test_a_pod_of_the_chart_is_protected_without_a_job(network: Network, serves_
     check_only_root_is_served(pod, serves_v2=serves_v2)
 
 
+@pytest.mark.heavy
 def test_a_pod_of_the_manifest_is_protected_even_after_the_loss_of_all_volumes(
     network: Network,
 ) -> None:

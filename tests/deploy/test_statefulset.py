@@ -169,7 +169,7 @@ def test_the_documented_commands_scale_the_cluster_up_and_down(
     check_cluster(pods, "three again")
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_the_previous_release_is_updated_in_place(pods: list[Pod]) -> None:
     sources = unpack_release(PREVIOUS)
     show = ["git", "-C", str(DEPLOY), "show", f"{PREVIOUS}:deploy/kubernetes.yaml"]

@@ -184,6 +184,7 @@ def test_a_watch_gets_its_first_event_from_the_time_of_a_quick_reboot(shell):
     assert [shell.output_of(name) for name in urls] == ["meanwhile\nexit 0\n"] * 2
 
 
+@pytest.mark.heavy
 def test_every_wait_notices_a_vanished_machine(shell):
     shell.filter_packets(BEFORE)
     files = Files.make(shell.directory / "files")

@@ -140,7 +140,7 @@ def test_the_compilers_fit_the_cpus_and_the_memory(
     assert script["_count_jobs"](tmp_path) == jobs
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @pytest.mark.skipif(not CAN_COMPILE, reason="needs a C compiler and the Python headers")
 def test_a_wheel_has_a_working_loader_for_each_module(tmp_path: Path) -> None:
     """Two of the loaders share a binary, and two cannot, because their names are equal."""

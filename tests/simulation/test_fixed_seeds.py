@@ -16,7 +16,7 @@ def test_a_seed_of_the_cores_that_once_failed(seed):
     assert not do(Job(seed, ACTIONS_MIN, 0)).violation
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @pytest.mark.parametrize("seed", [29, 50, 179, 277, 316, 574, 91007])
 def test_a_seed_of_whole_members_that_once_failed(seed):
     assert not find_violation(str(seed))

@@ -59,6 +59,7 @@ def find_narrowed(paths: list[str]) -> Iterator[str]:
                 yield f"{source.path}:{test.line}"
 
 
+@pytest.mark.heavy
 def test_no_compiled_module_tests_a_narrowed_attribute(tmp_path):
     (tmp_path / "example.py").write_text(EXAMPLE)
     paths = [path for one in compiled_patterns() for path in ROOT.glob(f"etcdpy/{one}.py")]

@@ -11,7 +11,7 @@ _PAGE = ROOT / "docs/reference/guarantees.md"
 _EVIDENCE = ROOT / "docs/internals/evidence.md"
 _SCENARIOS = "simulation/whole/directed/"
 #: With one of these markers, `make test` leaves a test out, at least on some machines.
-_LEFT_OUT = {"slow", "soak", "acceptance", "live", "needs", "skip", "skipif", "xfail"}
+_LEFT_OUT = {"slow", "heavy", "soak", "acceptance", "live", "needs", "skip", "skipif", "xfail"}
 #: A module that skips tests itself, or uses these helpers, may need root or another program.
 _MAY_SKIP = re.compile(r"pytest\.skip\(|importorskip|\b(loop_disk|pid_one|tests\.deploy)\b")
 

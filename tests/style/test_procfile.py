@@ -117,7 +117,7 @@ def checkout(tmp_path: Path) -> Iterator[Machine]:
     machine.close()
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_make_cluster_stops_with_the_error_of_a_member_that_cannot_start(checkout: Machine) -> None:
     other = checkout.serve("exec etcdpy")
     output = checkout.start("! timeout 60 make cluster", has_defaults=False).finish()
@@ -130,7 +130,7 @@ def test_make_cluster_stops_with_the_error_of_a_member_that_cannot_start(checkou
     checkout.start("make cluster", has_defaults=False).wait_for("ready at")
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_make_cluster_says_how_to_restart_a_member_that_exits(checkout: Machine) -> None:
     cluster = checkout.start("ETCD_LOG_LEVEL=error make cluster", has_defaults=False)
     urls = "http://127.0.0.1:2379 http://127.0.0.1:22379 http://127.0.0.1:32379"
@@ -161,7 +161,7 @@ def wait_for_leader(cluster: Process, candidates: set[str]) -> str:
     return leaders[-1]
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_make_cluster_names_each_leader_and_says_when_there_is_none(checkout: Machine) -> None:
     # A proxy of the user's must not get the requests for the members.
     cluster = checkout.start("http_proxy=http://127.0.0.1:3128 make cluster", has_defaults=False)
@@ -200,7 +200,7 @@ def test_the_readmes_commands_work_whichever_member_is_killed(
     assert set(results_by_member.values()) == {"blue"}
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_member_of_make_cluster_that_loses_its_data_repairs_itself(checkout: Machine) -> None:
     # The cluster may have been created by two members, and without --auto-repair.
     command = "ETCD_AUTO_REPAIR=false ETCD_IF_EMPTY=new make cluster ARGS='infra1 infra2'"
@@ -223,7 +223,7 @@ def test_a_member_of_make_cluster_that_loses_its_data_repairs_itself(checkout: M
     assert checkout.run(read) == "a\nkept\n"
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_new_members_of_make_cluster_name_the_one_that_they_wait_for(checkout: Machine) -> None:
     first = checkout.start("make cluster ARGS=infra1", has_defaults=False)
     first.wait_for("etcdpy1.log) is not ready: ")

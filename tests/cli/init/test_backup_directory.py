@@ -40,7 +40,7 @@ def read_unit_setting(name):
     return " ".join(re.findall(rf"(?m)^{name}=(.*)", _UNIT.read_text())).split()
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("state", "cause"), [("failing", "not connected"), ("hanging", "does not respond")]
 )
@@ -55,7 +55,7 @@ def test_a_setting_is_installed_beside_a_dead_share(machine, run_beside, state, 
     run_beside(state, "uninstall", "--delete-data")
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_systemd_is_reloaded_only_for_a_changed_unit(machine):
     """A reload waits 90 s for a hanging share in /etc/fstab."""
     machine.install("prod/db1")
@@ -94,7 +94,7 @@ def test_only_the_url_that_the_member_gets_is_checked(machine):
     assert "/opt/backup is missing" not in machine.install("prod/db1")
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_unit_that_names_the_share_is_refused_until_init_replaces_it(machine, run_beside):
     for path in (_UNIT, _UNIT.parent / ".generated" / _UNIT.name):
         sandbox = "ProtectSystem=strict\nReadWritePaths=-/opt/backup"
@@ -107,7 +107,7 @@ def test_a_unit_that_names_the_share_is_refused_until_init_replaces_it(machine, 
     assert "ReadWritePaths" not in run_beside("failing", "install", "prod/db1")
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_drop_in_that_names_the_share_is_refused_until_it_is_reset(machine, run_beside):
     machine.install("prod/db1")
     write_drop_in(machine, "override.conf", 'ReadWritePaths = /var/log \\\n  "-/opt/backup/"')

@@ -20,7 +20,7 @@ def install_copy(machine):
     return machine.install("db1")
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_the_check_follows_the_addresses_until_it_is_turned_off(machine):
     init("prod", "--mail-to", "ops@example.com, root", "--accept", "backup,learner")
     assert "Wrote /etc/cron.d/etcdpy." in install_copy(machine)

@@ -157,6 +157,7 @@ def test_no_member_stops_while_another_is_stopped_and_that_one_stays_stopped(hos
     assert first.etcdctl("lease list") == "found 0 leases"
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("line", "cause"),
     [
@@ -180,6 +181,7 @@ def test_a_bad_setting_stops_at_one_member_until_it_is_undone_in_the_folder(host
     assert variables.parse(first.settings.read_text()) == before
 
 
+@pytest.mark.heavy
 def test_runs_at_the_same_time_restart_one_member_after_the_other(hosts):
     first, *_ = start(*hosts)
     change("ETCD_SNAPSHOT_COUNT=5000")
@@ -203,6 +205,7 @@ def test_runs_at_the_same_time_restart_one_member_after_the_other(hosts):
     assert first.converge() == SERVES
 
 
+@pytest.mark.heavy
 def test_an_upgrade_and_its_rollback_can_be_repeated_on_any_machine(hosts):
     for host in hosts:
         host.add_build("etcdpy", unpack_release(PREVIOUS))
@@ -218,6 +221,7 @@ def test_an_upgrade_and_its_rollback_can_be_repeated_on_any_machine(hosts):
     assert first.etcdctl("get kept") == "value"
 
 
+@pytest.mark.heavy
 def test_a_mistyped_address_of_a_new_cluster_is_corrected(hosts):
     first, second, third = hosts
     init("prod", first.name, second.name, "127.0.0.40")
@@ -230,6 +234,7 @@ def test_a_mistyped_address_of_a_new_cluster_is_corrected(hosts):
     assert first.etcdctl("put formed yes") == "OK"
 
 
+@pytest.mark.heavy
 def test_a_single_member_restarts_only_with_the_flag_and_only_for_a_reason(hosts):
     (host,) = start(hosts[0])
     for edit in (
@@ -269,6 +274,7 @@ def test_a_member_never_restarts_with_a_copy_that_lacks_its_latest_writes(hosts)
     assert host.etcdctl("get late") == "value"
 
 
+@pytest.mark.heavy
 def test_a_wal_directory_that_is_installed_but_not_yet_used_counts_as_new(hosts):
     (host,) = start(hosts[0])
     wal = "/var/lib/etcdpy/wal"
@@ -287,6 +293,7 @@ def test_a_wal_directory_that_is_installed_but_not_yet_used_counts_as_new(hosts)
     assert host.etcdctl("get late") == "value"
 
 
+@pytest.mark.heavy
 def test_a_member_whose_unit_names_its_data_directory_can_be_upgraded(hosts):
     host = hosts[0]
     init("prod", host.name)
@@ -300,6 +307,7 @@ def test_a_member_whose_unit_names_its_data_directory_can_be_upgraded(hosts):
     assert "No file has changed" in host.run(*command)[1]
 
 
+@pytest.mark.heavy
 def test_no_file_can_move_the_data_directory_unnoticed_and_the_refusal_changes_nothing(hosts):
     (host,) = start(hosts[0])
     host.etcdctl("put key kept")
@@ -327,6 +335,7 @@ def test_no_file_can_move_the_data_directory_unnoticed_and_the_refusal_changes_n
     assert host.etcdctl("get key") == "kept"
 
 
+@pytest.mark.heavy
 def test_an_outdated_password_is_named_and_downtime_is_not_advised(hosts):
     first, *_ = start(*hosts)
     Path("new").write_text("other\nother\n")
@@ -341,6 +350,7 @@ def test_an_outdated_password_is_named_and_downtime_is_not_advised(hosts):
     assert first.converge() == SERVES
 
 
+@pytest.mark.heavy
 def test_a_majority_that_keeps_failing_is_repaired_as_the_error_says(hosts):
     first, second, third = start(*hosts)
     change(CRASH)
@@ -355,6 +365,7 @@ def test_a_majority_that_keeps_failing_is_repaired_as_the_error_says(hosts):
     assert [host.converge() for host in hosts] == [IDLE] * 3
 
 
+@pytest.mark.heavy
 def test_a_crashing_member_does_not_lose_sight_of_its_own_data_directory(hosts):
     own = "ETCD_DATA_DIR=/var/lib/etcdpy/own"
     (host,) = start(hosts[0], settings=own)
@@ -377,6 +388,7 @@ def test_a_crashing_member_does_not_lose_sight_of_its_own_data_directory(hosts):
     assert host.etcdctl("get key") == "kept"
 
 
+@pytest.mark.heavy
 def test_a_crashing_member_does_not_return_to_an_old_copy_of_its_data(hosts):
     (host,) = start(hosts[0], settings="ETCD_DATA_DIR=/var/lib/etcdpy/own")
     host.shell("cd /var/lib/etcdpy; cp -a own data")
@@ -393,6 +405,7 @@ def test_a_crashing_member_does_not_return_to_an_old_copy_of_its_data(hosts):
     assert host.etcdctl("get late") == "value"
 
 
+@pytest.mark.heavy
 def test_a_full_cluster_gets_a_larger_quota_without_losing_its_protection(hosts):
     first, second, third = start(*hosts, settings="ETCD_QUOTA_BACKEND_BYTES=50000")
     first.etcdctl(f"put big {'x' * 45_000} || true")
@@ -403,6 +416,7 @@ def test_a_full_cluster_gets_a_larger_quota_without_losing_its_protection(hosts)
     assert "no quorum without it" in second.refuses()
 
 
+@pytest.mark.heavy
 def test_a_prepared_member_stays_stopped_and_an_old_edit_is_named(hosts):
     host = hosts[0]
     init("prod", host.name)

@@ -59,7 +59,7 @@ def printed_commands(output):
     return "".join(line for line in output.splitlines(keepends=True) if line.startswith("  "))
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_the_printed_commands_give_a_cluster_that_repairs_itself():
     commands = printed_commands(init("my trial", *LOOPBACK, "--backup-url=backup", "--client=app"))
     output = shell(f"""{commands}
@@ -203,7 +203,7 @@ def test_the_upgrade_guides_first_block_names_what_a_single_member_lists():
     assert "TO DO: check" not in several
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_the_line_for_cron_prints_only_problems(tmp_path):
     init("prod", *LOOPBACK, "--mail-to=root", "--accept=disk")  # the disk here may be nearly full
     table = Path("prod", LOOPBACK[0], "etcdpy.cron").read_text()
@@ -225,7 +225,7 @@ def test_the_line_for_cron_prints_only_problems(tmp_path):
     assert "[member]" in output
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @pytest.mark.parametrize("order", ["1 3 2", "2 1 3"])
 def test_the_keys_of_a_single_member_come_along_in_any_order_of_starts(order):
     init("trial", *LOOPBACK, "--client-cert-auth")

@@ -87,6 +87,7 @@ def check_protected(member, anonymous):
     assert "does not hold the password" not in member.log_text()
 
 
+@pytest.mark.heavy
 def test_a_member_that_is_killed_after_each_step_serves_no_anonymous_request(tmp_path, flags):
     with Member(Kind.ETCDPY, tmp_path / "member", *flags) as member:
         write_open_data(member.start())

@@ -107,6 +107,7 @@ def test_members_connect_over_unix_sockets(tmp_path: Path, scheme: str) -> None:
         assert {f"localhost:{n}" for n in (1, 2, 3)} <= {path.name for path in tmp_path.iterdir()}
 
 
+@pytest.mark.heavy
 @pytest.mark.skipif(not Path("/proc/self/statm").exists(), reason="needs /proc")
 def test_an_idle_connection_keeps_little_memory_after_a_large_request(tmp_path: Path) -> None:
     def resident_bytes_after(connection_count: int) -> int:

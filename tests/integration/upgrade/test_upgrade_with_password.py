@@ -151,6 +151,7 @@ def test_a_static_cluster_with_only_a_password_file(tmp_path: Path) -> None:
         upgrade_and_roll_back(Load(cluster.members, path.read_text(), None))
 
 
+@pytest.mark.heavy
 def test_a_cluster_from_init(tmp_path: Path) -> None:
     folder = tmp_path / "prod"
     ports = {default: free_port() for default in (2379, 2380, 2381)}

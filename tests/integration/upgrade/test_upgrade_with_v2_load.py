@@ -93,6 +93,7 @@ def holding(cluster: Cluster) -> Iterator[None]:
             thread.join()
 
 
+@pytest.mark.heavy
 def test_a_mixed_cluster_has_equal_checksums_is_rolled_back_and_upgraded(tmp_path: Path) -> None:
     previous = unpack_release(PREVIOUS)
     with Cluster(Kind.ETCDPY, tmp_path, 3, *OPTIONS, steady=False) as cluster:

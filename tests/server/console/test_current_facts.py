@@ -15,6 +15,7 @@ from playwright.sync_api import Page, Route, expect
 pytestmark = [pytest.mark.slow, pytest.mark.etcd(enable_console=True)]
 
 
+@pytest.mark.heavy
 def test_what_is_in_an_expiring_directory_shows_when_it_ends(etcd: Etcd, page: Page) -> None:
     http(etcd, "PUT", "/v2/keys/session?dir=true&ttl=9000")
     put_v2(etcd, b"/session/sub/owner", b"node1")
@@ -31,6 +32,7 @@ def test_what_is_in_an_expiring_directory_shows_when_it_ends(etcd: Etcd, page: P
     expect(expiry).to_contain_text("Expires with its directory in1 h")
 
 
+@pytest.mark.heavy
 def test_a_link_that_names_a_directory_as_a_key_leads_to_it(etcd: Etcd, page: Page) -> None:
     put_v2(etcd, b"/d/k", b"value")
     for path in ("/d", "/d/"):
@@ -39,6 +41,7 @@ def test_a_link_that_names_a_directory_as_a_key_leads_to_it(etcd: Etcd, page: Pa
         expect(page.get_by_role("table", name="Entries")).to_contain_text("value")
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("api", ["v3", "v2"])
 def test_the_results_of_contains_follow_changes(etcd: Etcd, page: Page, api: str) -> None:
     other = OtherClient(etcd, api)
@@ -53,6 +56,7 @@ def test_the_results_of_contains_follow_changes(etcd: Etcd, page: Page, api: str
     expect(keys.names).to_have_text(["/web-2"])
 
 
+@pytest.mark.heavy
 def test_a_search_that_is_too_large_to_repeat_says_that_it_is_old(etcd: Etcd, page: Page) -> None:
     for number in range(201):
         etcd.client.put(f"web-{number:03}", "")
@@ -123,6 +127,7 @@ def test_the_open_key_and_the_tree_follow_permissions(etcd: Etcd, page: Page, ap
     expect(page.get_by_text("No keys that you may read")).to_be_visible()
 
 
+@pytest.mark.heavy
 def test_updates_that_stop_without_a_quorum_name_the_cause(page: Page) -> None:
     with EtcdCluster(enable_console=True) as cluster:
         shown, *others = cluster.members
@@ -152,6 +157,7 @@ def test_updates_that_stop_without_a_quorum_name_the_cause(page: Page) -> None:
         expect(page.locator(".connection")).to_contain_text("Live from")
 
 
+@pytest.mark.heavy
 def test_a_member_that_is_cut_off_shows_no_old_v3_data(page: Page) -> None:
     with EtcdCluster(enable_console=True) as cluster:
         cluster.client.put("/d/k", "old")

@@ -17,6 +17,7 @@ from playwright.sync_api import Page, Route, expect
 pytestmark = pytest.mark.slow
 
 
+@pytest.mark.heavy
 @pytest.mark.etcd(enable_console=True)
 def test_a_key_that_replaces_another_is_not_deleted_without_a_warning(
     etcd: Etcd, page: Page
@@ -36,6 +37,7 @@ def test_a_key_that_replaces_another_is_not_deleted_without_a_warning(
     expect(page.get_by_text("Deleted 1 key.")).to_be_visible()
 
 
+@pytest.mark.heavy
 def test_the_command_that_is_shown_brings_the_folder_back(page: Page, tmp_path: Path) -> None:
     with Etcd(enable_console=True, backup_url=f"{tmp_path}/backups") as etcd:
         url = etcd.client_url
@@ -143,6 +145,7 @@ def test_a_lost_response_leaves_a_message_and_no_dialog(etcd: Etcd, page: Page, 
             assert other.get(key) == b"value"
 
 
+@pytest.mark.heavy
 def test_the_commands_run_as_copied_with_a_password(page: Page, tmp_path: Path) -> None:
     secret = tmp_path / "secret"
     secret.write_text("root\n")

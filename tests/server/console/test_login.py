@@ -69,6 +69,7 @@ def test_a_failure_of_one_api_is_not_called_a_wrong_password(protected: Etcd, pa
     expect(page.locator("form").get_by_role("alert")).to_have_text("The member is unreachable")
 
 
+@pytest.mark.heavy
 def test_a_reload_does_not_leave_half_of_a_login(protected: Etcd, page: Page) -> None:
     keys = KeysPage(page, protected, "v2").open(key=b"/k")
     keys.log_in(*ROOT)
@@ -80,6 +81,7 @@ def test_a_reload_does_not_leave_half_of_a_login(protected: Etcd, page: Page) ->
     expect(keys.value).to_have_text("in v2")
 
 
+@pytest.mark.heavy
 def test_the_keys_of_an_api_without_a_login_ask_for_one(protected: Etcd, page: Page) -> None:
     KeysPage(page, protected, "v3").open(key=b"/k").log_in("alice", "alice")
     expect(page.get_by_text("You are not logged in to v3")).to_be_visible()

@@ -56,6 +56,7 @@ def test_the_next_user_of_the_tab_finds_nothing(etcd: Etcd, page: Page, api: str
     expect_nothing_for_alice(keys)
 
 
+@pytest.mark.heavy
 def test_an_expired_login_leaves_its_draft_to_nobody_else(etcd: Etcd, page: Page) -> None:
     keys = open_with_draft(etcd, page, "v2")
     root = log_in(etcd.client_url, *ROOT)
@@ -65,6 +66,7 @@ def test_an_expired_login_leaves_its_draft_to_nobody_else(etcd: Etcd, page: Page
     expect_nothing_for_alice(keys)
 
 
+@pytest.mark.heavy
 def test_the_back_button_does_not_revive_a_login(etcd: Etcd, page: Page) -> None:
     """Playwright cannot follow a page into the browser's cache, so the test sends the event."""
     open_with_draft(etcd, page, "v3")
@@ -87,6 +89,7 @@ def test_the_button_ends_the_token_at_every_member(page: Page) -> None:
         expect(page.get_by_text("has not confirmed")).to_have_count(0)
 
 
+@pytest.mark.heavy
 def test_a_token_that_could_not_be_ended_is_reported(etcd: Etcd, page: Page) -> None:
     keys = open_with_draft(etcd, page, "v2")
     page.route("**/api/logout", lambda route: route.abort())

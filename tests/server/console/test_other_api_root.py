@@ -42,6 +42,7 @@ def half_protected(other_api: str) -> Iterator[Etcd]:
         yield etcd
 
 
+@pytest.mark.heavy
 def test_root_reads_and_edits_the_other_api(
     half_protected: Etcd, other_api: str, page: Page
 ) -> None:
@@ -57,6 +58,7 @@ def test_root_reads_and_edits_the_other_api(
     expect(page.get_by_text("No users")).to_be_visible()
 
 
+@pytest.mark.heavy
 def test_another_user_is_denied_there(half_protected: Etcd, other_api: str, page: Page) -> None:
     keys = KeysPage(page, half_protected, other_api).open(key=b"/k")
     keys.log_in("alice", "alice")

@@ -62,6 +62,7 @@ def reading(client: etcdpy.Client, key: str) -> Iterator[None]:
         reader.result()
 
 
+@pytest.mark.heavy
 def test_root_sees_the_busiest_client_and_all_names_stay_text_on_a_phone(pages: Pages) -> None:
     permissions = {HOSTILE_USER: {HOSTILE_PREFIX: "read"}}
     with Etcd(enable_console=True, users={HOSTILE_USER: "pw"}, permissions=permissions) as etcd:
@@ -222,6 +223,7 @@ def test_top_shows_waiting_clients_as_plain_text(page: Page) -> None:
         expect(table).to_have_count(0)
 
 
+@pytest.mark.heavy
 def test_the_keyboard_reaches_pages_sorting_and_the_theme(pages: Pages) -> None:
     with Etcd(enable_console=True) as etcd, reading(etcd.client, "/a/b/c"):
         page = pages.open(color_scheme="dark")

@@ -32,6 +32,7 @@ def overwrite(keys: KeysPage, removed: str, added: str) -> None:
     expect(keys.value).to_have_text("mine")
 
 
+@pytest.mark.heavy
 def test_a_new_key_does_not_inherit_the_ttl_of_the_one_it_replaces(etcd: Etcd, page: Page) -> None:
     put_v2(etcd, b"/k", b"theirs", ttl=9000)
     keys = KeysPage(page, etcd, "v2").open()
@@ -42,6 +43,7 @@ def test_a_new_key_does_not_inherit_the_ttl_of_the_one_it_replaces(etcd: Etcd, p
     assert ttl_of(etcd, "/k") is None
 
 
+@pytest.mark.heavy
 def test_a_ttl_that_is_added_removed_or_shortened_is_a_conflict(etcd: Etcd, page: Page) -> None:
     keys = KeysPage(page, etcd, "v2")
     cases = [
@@ -139,6 +141,7 @@ def test_on_a_phone_the_difference_comes_before_overwrite(etcd: Etcd, pages: Pag
     assert last_line["y"] + last_line["height"] <= button["y"]
 
 
+@pytest.mark.heavy
 def test_overwrite_stores_the_lease_that_the_form_shows(etcd: Etcd, page: Page) -> None:
     client = etcd.client
     keys = KeysPage(page, etcd)
@@ -164,6 +167,7 @@ def test_overwrite_stores_the_lease_that_the_form_shows(etcd: Etcd, page: Page) 
     assert lease_of(etcd, "ended") == 0
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("api", ["v3", "v2"])
 def test_a_save_whose_response_was_lost_is_not_blamed_on_another_client(
     etcd: Etcd, page: Page, api: str
@@ -215,6 +219,7 @@ def test_a_save_without_a_quorum_says_so(page: Page) -> None:
         expect(alert).not_to_contain_text("Raft Internal Error")
 
 
+@pytest.mark.heavy
 @pytest.mark.etcd(users={"alice": "alice"}, permissions={"alice": {"/app/": "read"}})
 def test_a_user_who_may_only_read_is_told_why_there_are_no_actions(etcd: Etcd, page: Page) -> None:
     etcd.client.put("/app/k", "value")

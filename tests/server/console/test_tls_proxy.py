@@ -36,6 +36,7 @@ server {{
 """
 
 
+@pytest.mark.heavy
 def test_root_logs_in_edits_watches_and_logs_out(pages: Pages, tmp_path: Path) -> None:
     pair = Authority(tmp_path).issue("proxy", dns=("proxy.test",))
     secret = tmp_path / "secret"

@@ -32,6 +32,7 @@ def rows(page: Page, table: str) -> Locator:
     return page.get_by_role("table", name=table).locator("tbody tr")
 
 
+@pytest.mark.heavy
 def test_the_api_that_has_keys_is_shown_and_a_choice_is_kept(etcd: Etcd, page: Page) -> None:
     put_v2(etcd, b"/message", b"hello")
     keys = KeysPage(page, etcd)
@@ -105,6 +106,7 @@ def test_keys_and_directories_are_created_and_edited_with_a_ttl(etcd: Etcd, page
     assert OtherClient(etcd, "v2").get(b"/jobs/a") == binary
 
 
+@pytest.mark.heavy
 def test_a_directory_shows_values_ttls_and_live_changes(etcd: Etcd, page: Page) -> None:
     http(etcd, "PUT", "/v2/keys/web?dir=true&ttl=9000")
     put_v2(etcd, b"/web/a", b"10.0.0.1", ttl=5000)
@@ -137,6 +139,7 @@ def test_a_v3_folder_lists_its_changes_on_request(etcd: Etcd, page: Page) -> Non
     expect(rows(page, "Changes")).to_have_text(live)
 
 
+@pytest.mark.heavy
 def test_the_history_omits_refreshes(etcd: Etcd, page: Page) -> None:
     for value in (b"old", b"new"):
         put_v2(etcd, b"/k", value, ttl=1000)
@@ -152,6 +155,7 @@ def test_the_history_omits_refreshes(etcd: Etcd, page: Page) -> None:
     expect(keys.added).to_have_text(["new"])
 
 
+@pytest.mark.heavy
 def test_an_expired_key_is_created_again_with_one_button(etcd: Etcd, page: Page) -> None:
     put_v2(etcd, b"/k", b"old", ttl=1000)
     keys = KeysPage(page, etcd, "v2").open(key=b"/k")
@@ -166,6 +170,7 @@ def test_an_expired_key_is_created_again_with_one_button(etcd: Etcd, page: Page)
     assert node_of(etcd, "/k")["ttl"] > 0
 
 
+@pytest.mark.heavy
 def test_a_prefix_without_keys_offers_the_other_search(etcd: Etcd, page: Page) -> None:
     put_v2(etcd, b"/services/web", b"1")
     keys = KeysPage(page, etcd, "v2").open()
@@ -174,6 +179,7 @@ def test_a_prefix_without_keys_offers_the_other_search(etcd: Etcd, page: Page) -
     expect(page.get_by_role("treeitem")).to_contain_text(["/services/web"])
 
 
+@pytest.mark.heavy
 def test_a_refresh_is_no_conflict_and_an_expiry_is_no_deletion(etcd: Etcd, page: Page) -> None:
     put_v2(etcd, b"/d/k", b"old", ttl=1000)
     keys = KeysPage(page, etcd, "v2").open(key=b"/d/k")
@@ -202,6 +208,7 @@ def test_a_refresh_is_no_conflict_and_an_expiry_is_no_deletion(etcd: Etcd, page:
     expect(page.get_by_text("This key's lease has expired")).to_be_visible()
 
 
+@pytest.mark.heavy
 @pytest.mark.skipif(not shutil.which("curl"), reason="needs curl")
 def test_the_copied_commands_read_and_write_the_exact_value(
     etcd: Etcd, pages: Pages, tmp_path: Path

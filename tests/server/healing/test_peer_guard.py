@@ -176,6 +176,7 @@ def test_only_a_new_sole_founder_stops_for_a_former_peer(tmp_path, has_restarted
         assert founder.request("GET", "/readyz").status == (200 if has_restarted else 503)
 
 
+@pytest.mark.heavy
 def test_a_restored_cluster_forms_and_is_guarded(start, tmp_path):
     cluster = start("v3")
     succeed(cluster.members[0], ROOT, "put", "kept", VALUE)

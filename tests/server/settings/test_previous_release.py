@@ -92,6 +92,7 @@ def list_previous_settings():
     return subprocess.check_output(command, cwd=unpack_release(PREVIOUS), text=True).split()
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("seed", range(5))
 def test_settings_and_errors_are_those_of_the_previous_release(seed, tmp_path):
     example = read_released(PREVIOUS, "config.example.yml")

@@ -197,7 +197,7 @@ def test_a_watch_that_has_half_closed_gets_a_large_past_event(
     assert unchunked(reply.data)[1] == last_event(server)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @pytest.mark.interpreted
 def test_a_stream_that_is_behind_gets_more_than_a_slice_in_each_iteration(
     server: ServerThread, escaped: list[int]

@@ -414,7 +414,7 @@ def test_an_unread_stream_holds_up_no_write_and_then_catches_up(
     assert indexes == list(range(indexes[0], indexes[0] + 401))
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_streams_that_resume_after_large_values_need_little_memory(server: MemberThread) -> None:
     with ExitStack() as stack:
         streams = [stack.enter_context(open_watch(server, b"&stream=true")) for _ in range(8)]

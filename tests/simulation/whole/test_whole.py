@@ -144,7 +144,7 @@ def test_the_same_seed_gives_the_same_trace():
     assert first["1"] != first["2"]
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("run_name", "limit"),
     [

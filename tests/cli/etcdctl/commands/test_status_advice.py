@@ -72,7 +72,7 @@ def test_a_login_that_keeps_stalling_is_shown_but_not_a_single_one(tmp_path, mon
             assert (code, "slow-disk.md" in out) == (expected, bool(expected)), out
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_the_check_waits_for_slow_members_but_a_frozen_one_is_down(tmp_path, monkeypatch):
     arguments = ClusterMember.arguments
     skipped = len(Kind.ETCDPY.command())

@@ -128,6 +128,7 @@ def test_deleted_files_of_the_store(single, tmp_path, directory):
     assert etcdctl(single, "get", "a") == "a\nkept\n"
 
 
+@pytest.mark.heavy
 def test_a_disk_without_inodes(single, tmp_path):
     (disk := tmp_path / "disk").mkdir()
     mount = 'mount -t tmpfs -o size=1g,nr_inodes=200 none "$0" && exec "$@"'

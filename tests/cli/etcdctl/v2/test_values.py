@@ -28,6 +28,7 @@ def create(client, key, value):
     write.check(request, client.send(request))
 
 
+@pytest.mark.heavy
 def test_a_conflict_is_reported_and_keeps_the_value(member, client):
     create(client, "/large", LARGE)
     with pytest.raises(RequestError, match=r"^105: Key already exists"):
@@ -36,6 +37,7 @@ def test_a_conflict_is_reported_and_keeps_the_value(member, client):
         assert response.read() == LARGE
 
 
+@pytest.mark.heavy
 def test_a_value_over_the_limit_is_named(client):
     with pytest.raises(CtlError, match="the value of /huge is too large for this server"):
         create(client, "/huge", b"\xff" * (BODY_BYTES_MAX + 1))
