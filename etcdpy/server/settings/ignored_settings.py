@@ -250,7 +250,9 @@ def _beside_file(name: str, row: Setting, text: str, path: str, used: Used) -> I
         value = text
     outer, _, inner = row.key.rpartition(".")
     key = f'"{inner}" under {outer}' if outer else f'"{inner}"'
-    replaces = has_default(row, used)
+    # A password file would take precedence over ETCD_ROOT_PASSWORD.
+    is_only_password_file = row.name == PASSWORD.name and not used.get(row.name)
+    replaces = has_default(row, used) or is_only_password_file
     correction = f"set {key} in {path}"
     return Ignored(name, [row], value, _BESIDE_FILE, correction, f"remove {name}", replaces)
 

@@ -212,3 +212,10 @@ def test_a_later_line_overrides_a_merged_key_or_one_of_etcds_other_settings():
 def test_a_former_ca_file_stops_nothing_on_a_port_without_tls(flag):
     assert Start(variables={flag_to_env(flag): "ca.pem"}).read() == {}
     assert Start(file=lines_of({former_key(typos.FORMER_NAMES[flag]): "ca.pem"})).read() == {}
+
+
+def test_the_password_variable_does_not_stand_in_for_an_ignored_password_file() -> None:
+    """The file would take precedence, so root would get another password."""
+    variables = {"ETCD_ROOT_PASSWORD_FILE": "pw", "ETCD_ROOT_PASSWORD": "other"}
+    assert "ETCD_ROOT_PASSWORD_FILE" in Start(variables=variables, file="name: a\n").error()
+    assert Start(variables=variables, file="root-password-file: pw\n").read()
