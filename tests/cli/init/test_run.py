@@ -169,8 +169,9 @@ def test_the_upgrade_guides_first_block_names_each_source_of_ignored_settings():
         ("etcdpy --auto-repair", True),
         ("ETCD_JOIN=http://localhost:2380 ETCD_CLUSTER_SIZE=1 ETCD_JOIN_TOKEN_FILE= etcdpy", True),
         ("etcdpy --auto-repair --join-token-file prod/token", False),
+        ("etcd --auto-repair --name a", True),  # its title has all flags in one word
     ],
-    ids=["flag", "variable", "token"],
+    ids=["flag", "variable", "token", "etcd"],
 )
 def test_the_upgrade_guides_first_block_names_a_member_without_a_join_token(command, is_named):
     (output,) = check_previous_release(f"""
