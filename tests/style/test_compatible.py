@@ -102,6 +102,7 @@ def test_only_edited_and_deleted_tests_run_by_default(release, tmp_path, capsys)
     ("before", "after", "counts"),
     [
         ("", "pytestmark = pytest.mark.slow", False),
+        ("pytestmark = pytest.mark.slow", "pytestmark = pytest.mark.heavy", False),
         ("pytestmark = MARK", "pytestmark = [pytest.mark.slow, MARK]", False),
         ("pytestmark = MARKS", "pytestmark = [pytest.mark.slow, *MARKS]", False),
         ("pytestmark = [A, B]", "pytestmark = [\n    A,\n    B,\n    pytest.mark.slow,\n]", False),
@@ -109,7 +110,7 @@ def test_only_edited_and_deleted_tests_run_by_default(release, tmp_path, capsys)
         ("", "pytestmark = pytest.mark.skip", True),
     ],
 )
-def test_of_the_markers_of_a_module_only_slow_is_no_edit(tmp_path, before, after, counts):
+def test_of_the_markers_of_a_module_only_its_cost_is_no_edit(tmp_path, before, after, counts):
     for project, markers in (("old", before), ("new", after)):
         (tmp_path / project).mkdir()
         (tmp_path / project / "test_a.py").write_text(f"{markers}\ndef test_it(): pass\n")

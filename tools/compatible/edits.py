@@ -1,7 +1,7 @@
-"""Finds the tests of a release that have been edited or deleted since. CI still runs the others.
+"""Finds the tests of a release that have been edited or deleted since. Our own suite has the others.
 
 A test counts as edited if its own code has changed, or other code in its module or in a helper
-that the module imports. Added code, imports and the marker `slow` do not count.
+that the module imports. Added code, imports and the markers `slow` and `heavy` do not count.
 """
 
 import ast
@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from functools import cache
 from pathlib import Path
 
-_SLOW_MARKER = "pytest.mark.slow"
+_COST_MARKER = r"pytest\.mark\.(slow|heavy)"
 #: Every test uses it to start members, and it states no expectations.
 _HARNESS = "tests.harness"
 
@@ -43,7 +43,7 @@ def _read_statements(path: Path) -> Iterator[ast.AST]:
     """Yield a module's statements, and then one list of its own markers, which may be empty."""
     source = path.read_text() if path.exists() else ""
     markers = []
-    for statement in ast.parse(source.replace(f"@{_SLOW_MARKER}\n", "\n")).body:
+    for statement in ast.parse(re.sub(f"@{_COST_MARKER}\n", "\n", source)).body:
         match statement:
             case ast.Assign(targets=[ast.Name(id="pytestmark")]):
                 markers = _list_markers(statement.value)
@@ -52,7 +52,7 @@ def _read_statements(path: Path) -> Iterator[ast.AST]:
                 pass
             case _:
                 yield statement
-    yield ast.List([marker for marker in markers if ast.unparse(marker) != _SLOW_MARKER])
+    yield ast.List([one for one in markers if not re.fullmatch(_COST_MARKER, ast.unparse(one))])
 
 
 def _list_markers(value: ast.expr) -> list[ast.expr]:
