@@ -1,4 +1,4 @@
-"""Finds the tests of a release that have been edited or deleted since. Our own suite has the others.
+"""Finds the tests of a release that have been edited or deleted since. We still run the others.
 
 A test counts as edited if its own code has changed, or other code in its module or in a helper
 that the module imports. Added code, imports and the markers `slow` and `heavy` do not count.
