@@ -171,10 +171,39 @@ OPEN_FAULTS = {
         "a leader can lose its term on full links of 16 kbit/s"
     ),
 }
+HEAVY_SCENARIOS = {
+    "backup_checks.a_backup_is_read_back_soon_after_a_long_outage",
+    "backup_checks.late_listings_and_an_idle_cluster_are_no_problem",
+    "backup_checks.the_leader_ships_to_its_own_disk",
+    "empty_members.a_standby_names_the_remedy_for_a_lost_quorum",
+    "founders.an_empty_majority_of_five_waits_although_it_repairs_itself",
+    "full_disks.a_member_without_room_for_a_snapshot_keeps_its_id",
+    "late_writes.a_rare_v3_writer_gives_up_before_the_member",
+    "late_writes.a_single_member_is_slow_for_a_rare_v2_writer",
+    "late_writes.mistakes_an_election_and_a_past_outage_are_no_problem",
+    "late_writes.syncs_of_four_seconds_fail_v2_writes",
+    "leases.renewals_pass_a_large_delete_and_a_large_revocation",
+    "links.a_follower_catches_up_with_one_copy",
+    "links.a_leader_keeps_its_term_on_full_links_of_128_kbit_s",
+    "links.a_leader_keeps_its_term_while_its_links_are_full_for_minutes",
+    "links.a_snapshot_arrives_on_a_very_narrow_link",
+    "links.only_an_overloaded_leader_excuses_slow_followers",
+    "passwords.a_changed_password_survives_a_late_proposal_and_a_restart",
+    "passwords.a_late_proposal_replaces_no_password_and_different_ones_are_logged",
+    "recoveries.a_lost_member_names_the_cluster_that_dials_it",
+    "recoveries.learners_of_two_forced_clusters_can_be_recovered",
+    "stalls.the_leader_recovers_before_three_of_its_followers",
+    "status_checks.the_check_is_true_while_all_syncs_take_seconds",
+    "status_checks.the_check_is_true_while_the_leader_lacks_the_share",
+    "writers.a_small_write_passes_v2_writers_at_a_follower",
+}
+SCENARIOS = [
+    pytest.param(name, marks=pytest.mark.heavy if name in HEAVY_SCENARIOS else pytest.mark.slow)
+    for name in directed.list_names()
+]
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("name", directed.list_names())
+@pytest.mark.parametrize("name", SCENARIOS)
 def test_directed_scenario(name):
     violation = find_violation(name)
     if violation and name in OPEN_FAULTS:
