@@ -28,7 +28,7 @@ class Group:
 GROUPS = (
     Group("curl", "Requests of curl", 200, "--only curl --rounds 7"),
     Group("few-clients", "Few clients and busy machines", 280, "--only few-clients --rounds 5"),
-    Group("v2-clients", "Many v2 clients", 240, "--only v2-clients --rounds 7"),
+    Group("v2-clients", "Many v2 clients", 400, "--only v2-clients --rounds 7"),
     Group("kubernetes", "Kubernetes", 220, "--only kubernetes"),
     Group("v3", "v3 requests", 190, "--only calls --connections 64"),
     Group("starts", "Starting", 65, "--only starts --rounds 1"),

@@ -74,6 +74,11 @@ EMBEDDED: Selection = {
     ("start in Python: further Server", "cpu ms"): "Start of a further `Server`",
     ("start in Python: empty store for the next test", "ms"): "The `etcd` fixture, between tests",
 }
+V2_CLIENTS: Selection = {
+    **{(str(case), "req/s"): case.name for case in v2_clients.CASES},
+    # Only the stored run of 2.1.0 has this case. Delete it when the figures are renewed.
+    ("Compare-and-swap, or refresh, 64 conn", "req/s"): "Compare-and-swap, or refresh",
+}
 #: By the name of their block.
 SELECTIONS: dict[str, Selection] = {
     "readme": README,
@@ -82,7 +87,7 @@ SELECTIONS: dict[str, Selection] = {
     "curl": {(case.name, "req/s"): case.name.removeprefix("curl: ") for case in curl.CASES},
     "few_clients": FEW_CLIENTS,
     "few_clients_latency": {(case, "p99 ms"): label for (case, _), label in FEW_CLIENTS.items()},
-    "v2_clients": {(str(case), "req/s"): case.name for case in v2_clients.CASES},
+    "v2_clients": V2_CLIENTS,
     "kubernetes": KUBERNETES,
     "v3": V3,
     "starts": STARTS,

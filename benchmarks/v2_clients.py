@@ -14,7 +14,10 @@ CONNECTIONS = 64
 KEYS = 1000
 RECORD_BYTES = 250
 _TTL_S = "3600"  # as in lua/requests.lua; nothing expires during a run
-_RENEW = Requests("renew", 100, 16)
+_LOCKS = 100
+_HOLDER_BYTES = 16
+_REFRESH = Requests("refresh", _LOCKS)
+_TAKEN = Requests("taken", _LOCKS, _HOLDER_BYTES)
 _LIST = Requests("list", 20, RECORD_BYTES)
 #: The only case that has more than one member.
 REPLICATED = "PUT of 256 letters to the leader of three"
@@ -22,11 +25,16 @@ CASES = tuple(
     Case(name, requests, CONNECTIONS)
     for name, requests in (
         ("GET of 256 letters", throughput.GET),
-        ("PUT of 256 letters", Requests("put", KEYS)),
-        (REPLICATED, Requests("put", KEYS)),
+        ("PUT of 256 letters", Requests("set", KEYS)),
+        (REPLICATED, Requests("set", KEYS)),
+        ("PUT of 256 letters, with a TTL", Requests("ttl", KEYS)),
+        ("PUT of 256 letters, with a TTL and curl's User-Agent", Requests("typed", KEYS)),
         ("PUT of 250 bytes of JSON, with a TTL", Requests("json", KEYS, RECORD_BYTES)),
         ("PUT of 4 kB of JSON, with a TTL", Requests("json", KEYS, 4096)),
-        ("Compare-and-swap, or refresh", _RENEW),
+        ("Compare-and-swap, with a TTL", Requests("swap", size=_HOLDER_BYTES)),
+        ("Refresh", _REFRESH),
+        ("PUT with prevExist=false that fails", _TAKEN),
+        ("Create with a TTL, then delete", Requests("create", size=_HOLDER_BYTES)),
         ("Recursive quorum GET of 20 keys of 250 bytes of JSON", _LIST),
     )
 )
@@ -36,10 +44,11 @@ def prepare(member: Member, case: Case) -> None:
     """Write the keys that the case needs, and warm up the member."""
     requests = case.requests
     throughput.prepare(member)
-    if requests in (_RENEW, _LIST):
+    if requests in (_REFRESH, _TAKEN, _LIST):
+        directory = "list" if requests is _LIST else "locks"
         for number in range(requests.keys):
-            value = _record(number) if requests is _LIST else "v" * requests.size
-            path = f"/v2/keys/clients/{requests.mode}/{number}"
+            value = _record(number) if requests is _LIST else "v" * _HOLDER_BYTES
+            path = f"/v2/keys/clients/{directory}/{number}"
             member.request("PUT", path, {"value": value, "ttl": _TTL_S})
     wrk.run(member.client_url, case.connections, 1, requests)
 

@@ -6,8 +6,14 @@
 --   fill          set COUNT keys in 1000 directories, 100-byte values, once each, then stop
 --   expiring      the same, with a TTL of VALUE_BYTES seconds
 --   read, rewrite read or set one of the keys of `fill`, drawn at random
---   json          set COUNT keys in turn, with values of JSON and a TTL
---   renew         by turns, compare-and-swap and refresh COUNT locks that hold VALUE_BYTES letters
+--   set           the same as `put`, but no value repeats, as in the modes from here to `create`
+--   ttl           the same as `set`, with a TTL
+--   typed         the same as `ttl`, with curl's User-Agent
+--   json          the same as `ttl`, with values of JSON
+--   swap          compare-and-swap a key with a TTL, once its previous write has succeeded
+--   taken         try to create COUNT locks that exist; status 412 is not an error
+--   create        create a key with a TTL, and delete it once that has succeeded
+--   refresh       refresh the COUNT locks of `taken`
 --   list          a recursive quorum read of /v2/keys/clients/list
 -- The result is one line of JSON after "RESULT ".  Latencies are counted by steps of 2 %.
 
@@ -15,6 +21,11 @@ local threads = {}
 -- Sent after a thread's share, from the first key on again: for those in flight at its stop, and
 -- for the very first request, which wrk only looks at.
 local SPARE = 512
+local KEYS = "/v2/keys/clients/keys/"
+local LOCKS = "/v2/keys/clients/locks/"
+local TTL = "&ttl=3600"
+-- Global, so that `done` can read each thread's count.
+expected_errors = 0
 
 function setup(thread)
   thread:set("number", #threads)
@@ -55,23 +66,77 @@ local function escaped(text)
   return (text:gsub("[^%w%-_.~ ]", hex):gsub(" ", "+"))
 end
 
--- A service's record of `size` bytes, escaped for a form. v2_clients.py lists records like these.
-local function document(size)
-  local text = "{"
-  while #text < size - 50 do
-    text = text .. string.format('"url%04d": "http://10.0.0.1:8008/api", ', #text)
+-- Returns a function that makes a new text of 16 characters each time, also in the next run.
+local function serials()
+  local began, count = os.time(), 0
+  return function()
+    count = count + 1
+    return string.format("%08x%x%07x", began, number, count)
   end
-  return escaped(text .. '"state": "' .. string.rep("v", size - #text - 12) .. '"}')
 end
 
-local function renewals(count, value)
-  return cycle(count, function(i)
-    local path = "/v2/keys/clients/renew/" .. i
-    if i % 2 == 0 then
-      return put(path .. "?prevValue=" .. value, "value=" .. value .. "&ttl=3600")
+-- Returns a function that makes new values of `size` letters and digits.
+local function texts(size)
+  local serial, rest = serials(), string.rep("v", size - 16)
+  return function() return serial() .. rest end
+end
+
+-- The same for a service's record, escaped for a form. v2_clients.py lists records like these.
+local function documents(size)
+  local text = "{"
+  while #text < size - 70 do
+    text = text .. string.format('"url%04d": "http://10.0.0.1:8008/api", ', #text)
+  end
+  local before, state, after = escaped(text .. '"state": "'), texts(size - #text - 12), escaped('"}')
+  return function() return before .. state() .. after end
+end
+
+-- Sets `count` keys in turn. The heads are made in advance, because wrk shares the server's CPUs.
+local function changes(directory, count, query, value, rest)
+  local form = "value=" .. value() .. rest
+  local head = cycle(count, function(i) return put(directory .. i .. query, form):sub(1, -#form - 1) end)
+  return function() return head() .. "value=" .. value() .. rest end
+end
+
+-- Follows each write of a value with `next_request`. If there is none to follow, creates a key.
+local function chains(value, next_request)
+  local serial, written = serials(), {}
+  response = function(_, _, body)
+    local key, held = body:match('"node":{"key":"([^"]*)","value":"([^"]*)"')
+    if key then
+      table.insert(written, {"/v2/keys" .. key, held})
     end
-    return put(path .. "?prevExist=true", "refresh=true&ttl=3600")
+  end
+  return function()
+    local last = table.remove(written)
+    if last then
+      return next_request(last[1], last[2])
+    end
+    return put("/v2/keys/clients/chains/" .. serial() .. "?prevExist=false", "value=" .. value() .. TTL)
+  end
+end
+
+local function swaps(value)
+  return chains(value, function(path, held)
+    return put(path .. "?prevValue=" .. held, "value=" .. value() .. TTL)
   end)
+end
+
+local function deletions(value)
+  return chains(value, function(path) return wrk.format("DELETE", path, {}) end)
+end
+
+local function attempts(count, value)
+  response = function(status)
+    if status == 412 then
+      expected_errors = expected_errors + 1
+    end
+  end
+  return changes(LOCKS, count, "?prevExist=false", value, TTL)
+end
+
+local function refreshes(count)
+  return cycle(count, function(i) return put(LOCKS .. i .. "?prevExist=true", "refresh=true" .. TTL) end)
 end
 
 local function fill(count, thread_count, form)
@@ -127,11 +192,23 @@ function init(args)
     request = traced("/v2/keys/bench/get")
   elseif mode == "put" then
     request = turns("/v2/keys/bench/", count, "value=" .. string.rep("v", size))
+  elseif mode == "set" then
+    request = changes(KEYS, count, "", texts(size), "")
+  elseif mode == "ttl" then
+    request = changes(KEYS, count, "", texts(size), TTL)
+  elseif mode == "typed" then
+    wrk.headers["User-Agent"] = "curl/8.14.1"
+    request = changes(KEYS, count, "", texts(size), TTL)
   elseif mode == "json" then
-    local directory = "/v2/keys/clients/" .. size .. "/"
-    request = turns(directory, count, "value=" .. document(size) .. "&ttl=3600")
-  elseif mode == "renew" then
-    request = renewals(count, string.rep("v", size))
+    request = changes(KEYS, count, "", documents(size), TTL)
+  elseif mode == "swap" then
+    request = swaps(texts(size))
+  elseif mode == "taken" then
+    request = attempts(count, texts(size))
+  elseif mode == "create" then
+    request = deletions(texts(size))
+  elseif mode == "refresh" then
+    request = refreshes(count)
   elseif mode == "list" then
     request = repeated("/v2/keys/clients/list?recursive=true&quorum=true")
   elseif mode == "read" then
@@ -147,6 +224,9 @@ end
 
 function done(summary, latency, _)
   local errors = summary.errors
+  for _, thread in ipairs(threads) do
+    errors.status = errors.status - thread:get("expected_errors")
+  end
   local counts, steps = {}, {}
   for i = 1, #latency do
     local us, count = latency(i)
