@@ -18,6 +18,13 @@ a C keyword, or annotate a named tuple as a plain tuple. Outside a condition, it
 integers and booleans in an `or` expression. Once a function has set or tested an optional
 attribute, it must not test it again after a call that may change it;
 `tests/style/test_compiled_narrowing.py` finds such tests.
+
+Two more rules apply on a hot path:
+
+- mypyc leaves the generated constructor of a named tuple or dataclass interpreted. If a profile
+  shows one, write `__init__` out.
+- mypyc compiles a `%` format only if it is a literal, and looks up every constant that is not
+  `Final`. A test cannot override a `Final` constant in the compiled build.
 """
 
 import gc
@@ -54,6 +61,7 @@ _PATTERNS = (
     "server/audit/fields",
     "server/audit/log",
     "base/blocks",
+    "base/deletion_runs",
     "base/bolt/writer",
     "base/go/durations",
     "base/go/gojson/writer",
@@ -61,6 +69,7 @@ _PATTERNS = (
     "base/machine",
     "base/fair_queue",
     "consensus/*",
+    "server/healing/change_checksums",
     "server/healing/waiting_server",
     "http/messages/body_buffer",
     "http/http1/chunks",
@@ -156,6 +165,7 @@ _PATTERNS = (
     "server/access/v2/rules",
     "server/access/v2/store",
     "server/v2/backend",
+    "server/v2/deletions",
     "server/v2/events",
     "server/v2/plans",
     "server/v2/keys_api",

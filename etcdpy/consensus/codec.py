@@ -5,7 +5,7 @@ on assertions, only receives values that a correct peer could have sent.
 """
 
 from collections.abc import Sequence
-from typing import Any
+from typing import Any, Final
 
 import msgpack
 
@@ -30,7 +30,7 @@ from etcdpy.consensus.messages import (
 NUMBER_MAX = 2**64 - 1
 # Limit for received terms and indexes. They are incremented later and must still fit in 64 bits, so
 # the limit is well below that, yet higher than any real cluster reaches.
-POSITION_MAX = 2**62
+POSITION_MAX: Final = 2**62
 # An entry holds one request, and the API's largest request body is a fraction of this.
 ENTRY_BYTES_MAX = 64 << 20
 # Limits the decoder's memory use and is not meant for tuning. It is far above the size of one
@@ -43,12 +43,12 @@ MEMBERS_COUNT_MAX = 1_024
 
 # Initial size of the packer's buffer, which grows as needed. Most batches are far smaller than
 # msgpack's default.
-_BUFFER_BYTES = 512
-_MESSAGE_FIELDS = len(Message._fields)
-_ENTRY_KINDS = frozenset(map(int, EntryKind))
-_CONF_CHANGE = int(EntryKind.CONF_CHANGE)
+_BUFFER_BYTES: Final = 512
+_MESSAGE_FIELDS: Final = len(Message._fields)
+_ENTRY_KINDS: Final = frozenset(map(int, EntryKind))
+_CONF_CHANGE: Final = int(EntryKind.CONF_CHANGE)
 _CONF_CHANGE_KINDS = frozenset(map(int, ConfChangeKind))
-_MESSAGE_KINDS = {int(kind): kind for kind in MessageKind}
+_MESSAGE_KINDS: Final = {int(kind): kind for kind in MessageKind}
 
 
 def encode_conf_change(change: ConfChange) -> bytes:

@@ -18,6 +18,7 @@ import time
 from collections.abc import Callable
 from functools import partial
 from queue import SimpleQueue
+from typing import Final
 
 from etcdpy.base.errors import FatalError
 from etcdpy.base.system.processors import thread_time
@@ -30,7 +31,7 @@ Done = Callable[[Exception | None], None]
 # Limit for the expected time to encode a frame and copy it to the page cache.
 _ENCODE_S_MAX = 0.002
 # Each write shrinks the recorded maximum by a tenth.
-_DECAY = 0.9
+_DECAY: Final = 0.9
 # The share of time that the event loop must be idle to try the thread. A single client
 # leaves it idle at least a fifth of the time, and a heavy load almost never.
 _IDLE_SHARE_MIN = 0.1

@@ -20,7 +20,7 @@ import asyncio
 from collections.abc import Callable, Hashable
 from functools import partial
 from time import monotonic_ns
-from typing import Any, Protocol
+from typing import Any, Final, Protocol
 
 from etcdpy.base.go.durations import NS_PER_S
 from etcdpy.base.system import tcp_options
@@ -46,7 +46,7 @@ _UNREAD_BYTES_MAX = 256 * 1024
 #: A larger body is written by itself. Many clients can then wait for the same bytes, because uvloop
 #: keeps a reference to what it cannot send yet. A smaller one is joined with its framing, which
 #: saves system calls.
-_COPIED_BYTES_MAX = 256 * 1024
+_COPIED_BYTES_MAX: Final = 256 * 1024
 #: The error text for a body that exceeds its handler's limit.
 BODY_TOO_LARGE = b"http: request body too large"
 #: Why a stalled upload, or one whose early data does not fit, gets status 429.

@@ -91,11 +91,11 @@ def decode(data: bytes) -> Command:
 
 
 # The valid sequences of field types. Any trailing fields after `now_ns` may be omitted.
-_SHAPES = frozenset(
+_SHAPES: Final = frozenset(
     (int, int, bytes, bytes, bool, bool, bool, bool, expiration, prev_value, int, int)[:count]
     for expiration in (int, type(None))
     for prev_value in (bytes, type(None))
     for count in range(2, len(Command._fields) + 1)
 )
 
-_KINDS = frozenset(map(int, CommandKind))
+_KINDS: Final = frozenset(map(int, CommandKind))

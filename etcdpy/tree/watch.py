@@ -6,12 +6,12 @@ Source: spec/v2/watch.md sections 3 (live) and 5.
 """
 
 from collections.abc import Iterator
-from typing import Any
+from typing import Any, Final
 
 from etcdpy.tree.event import Event
 from etcdpy.tree.paths import is_too_deep
 
-PENDING_MAX = 100  # events that a watcher buffers for a slow client, as in etcd
+PENDING_MAX: Final = 100  # events that a watcher buffers for a slow client, as in etcd
 #: A stream that is behind gets its events in steps of this size, so that its client can pause it.
 STEP_BYTES_MAX = 256 * 1024
 

@@ -7,14 +7,14 @@ reach the log, because every member must then apply them, now and after each res
 
 import struct
 from collections.abc import Iterable, Mapping
-from typing import Any
+from typing import Any, Final
 
 from etcdpy.base.machine import Commands
 from etcdpy.consensus.messages import Entry, EntryKind
 
 ORIGIN = struct.Struct(">QQ")  # member id, boot number
 HEADER = struct.Struct(">16sQB")  # origin, counter, machine
-HEADER_BYTES = HEADER.size
+HEADER_BYTES: Final = HEADER.size
 
 #: The state machines by the number that identifies them in entries.
 MachineTable = Mapping[int, Commands[Any]]

@@ -16,9 +16,9 @@ from zlib_ng.zlib_ng import crc32
 
 from etcdpy.base.errors import PeerError
 
-_HEADER = struct.Struct("<III")
-_COVERED = struct.Struct("<II")  # the header fields that the CRC covers
-HEADER_BYTES = _HEADER.size
+_HEADER: Final = struct.Struct("<III")
+_COVERED: Final = struct.Struct("<II")  # the header fields that the CRC covers
+HEADER_BYTES: Final = _HEADER.size
 
 # Size limit for the payload of a PONG or GOODBYE frame.
 CONTROL_BYTES_MAX = 4096

@@ -26,7 +26,7 @@ from etcdpy.consensus.messages import APPEND, Message, MessageKind
 log = logging.getLogger("etcdpy.rafthttp")
 
 # Upper bounds for the msgpack size of a message's fields and of an entry without its data.
-_MESSAGE_BYTES = 128
+_MESSAGE_BYTES: Final = 128
 _ENTRY_BYTES = 32
 
 # Control messages wait behind at most this much data, which takes 0.13 s at 1 Mbit/s.

@@ -13,7 +13,7 @@ import asyncio
 import socket
 import struct
 from contextlib import suppress
-from typing import cast
+from typing import Final, cast
 
 from etcdpy.base.system import tcp_options
 from etcdpy.base.tasks import report
@@ -38,7 +38,7 @@ LAST_RESPONSE_S = 0.1
 #: only reading detects that the client has disconnected.
 _READ_AHEAD_BYTES_MAX = 64 * 1024
 #: A body up to this size that arrives with its head is passed as bytes, without a `Body`.
-_SHORT_BYTES_MAX = 64 * 1024
+_SHORT_BYTES_MAX: Final = 64 * 1024
 
 
 class Connection(Channel):

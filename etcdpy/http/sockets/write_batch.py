@@ -6,9 +6,10 @@ written at once, so that a lone client does not wait for the rest of the iterati
 """
 
 import asyncio
+from typing import Final
 
 # A client's batch is written immediately when it exceeds this size.
-BUFFERED_BYTES_MAX = 16 * 1024
+BUFFERED_BYTES_MAX: Final = 16 * 1024
 
 
 class WriteBatch:

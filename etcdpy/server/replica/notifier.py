@@ -8,13 +8,14 @@ that none can overflow while its client is reading.
 
 import time
 from collections import deque
+from typing import Final
 
 from etcdpy.base.loops import running_loop
 from etcdpy.tree.watch import PENDING_MAX, Watcher, WatchHub
 
 #: The largest group that is woken at once (about a millisecond), and the number of owners woken
 #: between clock checks in a larger group.
-INLINE_WAKE_MAX = 100
+INLINE_WAKE_MAX: Final = 100
 OWNERS_PER_CLOCK_CHECK = 8
 #: How long one time slice may block the event loop.
 SLICE_S = 0.001

@@ -7,6 +7,7 @@ Source: spec/v2/observability.md section 4 (`etcd_http_…`).
 """
 
 from collections import Counter
+from typing import Final
 
 from etcdpy.base.histograms import HTTP_BUCKETS, Histogram
 from etcdpy.http.overload.limit_tracking import LimitCounts
@@ -16,7 +17,7 @@ from etcdpy.http.overload.slow_log import SlowLog
 QUORUM_GET = "QGET"
 METHODS = ("GET", "HEAD", "PUT", "POST", "DELETE", QUORUM_GET)
 #: A request that takes longer is logged.
-SLOW_NS = 1_000_000_000
+SLOW_NS: Final = 1_000_000_000
 
 
 class Traffic:

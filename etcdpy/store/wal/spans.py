@@ -9,7 +9,7 @@ SPAN_BYTES.
 from bisect import bisect_right
 from collections.abc import Sequence
 from operator import attrgetter
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from etcdpy.base.errors import FatalError
 from etcdpy.consensus.messages import Entry, EntryTuple, make_entries
@@ -19,7 +19,7 @@ from etcdpy.store.wal.segments import FrameLocation, frames
 
 SPAN_BYTES = 1 << 20  # about the size of one append to a lagging member
 
-_index_of = attrgetter("index")
+_index_of: Final = attrgetter("index")
 
 
 class Span:

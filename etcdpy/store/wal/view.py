@@ -6,18 +6,19 @@ loop.
 """
 
 from collections.abc import Sequence
+from typing import Final
 
 from etcdpy.base.errors import FatalError
 from etcdpy.consensus.messages import ENTRY_MEMORY_BYTES, Entry, memory_of, size_of
 
 # Wire overhead of an entry: its term, index, kind and lengths in msgpack.
-ENTRY_OVERHEAD_BYTES = 24
+ENTRY_OVERHEAD_BYTES: Final = 24
 # Number of compacted entries freed at a time, which takes about 0.1 ms. Appending N entries frees
 # up to 2N if that is more, so that freeing outpaces appending.
 RELEASE_COUNT = 1024
 # Ranges up to this length nearly always fit the byte limit, so their size is summed first. Longer
 # ones, for a peer that is far behind, are scanned only until the limit is reached.
-FAST_PATH_ENTRIES_MAX = 1024
+FAST_PATH_ENTRIES_MAX: Final = 1024
 PLACEHOLDER = Entry(0, 0, 0, b"")
 
 

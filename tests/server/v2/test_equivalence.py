@@ -2,6 +2,7 @@
 
 import itertools
 import random
+from dataclasses import replace
 
 import pytest
 
@@ -101,7 +102,7 @@ def test_events_are_rendered_as_by_the_oracle():
     source = random.Random(3)
     for _ in range(1000):
         node = draw_node(source)
-        others = (None, node._replace(modified_index=1), draw_node(source))
+        others = (None, replace(node, modified_index=1), draw_node(source))
         event = Event(source.choice([*ACTIONS]), node, source.choice(others), 1)
         assert render_event(event) == oracle.render_event(event), event
 
@@ -123,6 +124,6 @@ def test_events_in_pieces_are_rendered_as_by_the_oracle():
     for _ in range(1000):
         node = draw_node(source)
         prev_node = source.choice((None, draw_node(source)))
-        node = node._replace(key=node.key + source.choice((b"", b'"value":"')))
+        node = replace(node, key=node.key + source.choice((b"", b'"value":"')))
         event = Event(source.choice(list(ACTIONS)), node, prev_node, 1)
         assert b"".join(render_event_pieces(event)) == oracle.render_event(event), event

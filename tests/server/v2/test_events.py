@@ -67,16 +67,16 @@ def node(
     ],
 )
 def test_a_node_shows_its_fields_in_order(shown: NodeView, text: bytes) -> None:
-    assert render_node(shown) == text
+    assert render_node(shown.fields()) == text
 
 
 def test_an_event_has_a_previous_node_or_none() -> None:
     alone = render_event(Event("set", node(), None, 4))
-    assert alone == b'{"action":"set","node":%b}\n' % render_node(node())
+    assert alone == b'{"action":"set","node":%b}\n' % render_node(node().fields())
     both = render_event(Event("expire", node(value=None), node(), 5, is_refresh=True))
     assert both == b'{"action":"expire","node":%b,"prevNode":%b}\n' % (
-        render_node(node(value=None)),
-        render_node(node()),
+        render_node(node(value=None).fields()),
+        render_node(node().fields()),
     )
     assert render_action(Event("update", node(), node(), 5)) == b'{"action":"update"}\n'
 
@@ -126,3 +126,10 @@ def test_a_listing_is_rendered_as_by_the_oracle() -> None:
         for is_recursive, is_sorted in product((False, True), repeat=2):
             text = render_listing(tree, path, is_recursive=is_recursive, is_sorted=is_sorted)
             assert text == oracle.render_listing(tree, path, is_recursive, is_sorted, 0)
+
+
+def test_equal_events_are_one_key_of_a_dictionary() -> None:
+    """`LargeBodies` finds a body by its event, and mypy does not check that a key is hashable."""
+    bodies = {Event("set", node(), node(), 4): b"body"}
+    assert Event("set", node(), node(), 4) in bodies
+    assert Event("set", node(value=b"other"), node(), 4) not in bodies

@@ -16,7 +16,7 @@ def parse(query: bytes = b"", body: bytes | None = None, method: str = "PUT") ->
     if body is not None:
         request = Request(method, b"/v2/keys/a", query, FORM_TYPE, body)
     if method in ("GET", "HEAD"):
-        return params.convert(method, params.read(request))
+        return params.convert(method, params.read(request).values)
     return mistakes.parse_write(request)
 
 
@@ -157,7 +157,7 @@ def test_the_body_takes_precedence_and_later_values_are_ignored() -> None:
 def test_the_content_type_alone_decides_whether_the_body_is_read() -> None:
     for kind in (b"", b"text/plain", b"application/json", b"multipart/form-data; boundary=B"):
         request = Request("PUT", b"/v2/keys/a", b"value=", kind, b"value=x&ttl=%zz", b"cut")
-        assert given_in(params.convert("PUT", params.read(request))) == {}
+        assert given_in(params.convert("PUT", params.read(request).values)) == {}
 
 
 def test_errors_are_reported_in_the_order_type_body_query() -> None:

@@ -46,7 +46,7 @@ def _confine_read(plan: ReadPlan, tree: Tree) -> ReadPlan:
 
 
 def _confine_write(plan: WritePlan, grant: KeyGrant) -> WritePlan:
-    plan = replace(plan, may_read=grant.shows_value)
+    plan.may_read = grant.shows_value
     if grant.reaches_below:
         return plan
     command = plan.command
@@ -56,8 +56,8 @@ def _confine_write(plan: WritePlan, grant: KeyGrant) -> WritePlan:
     if command.kind == CommandKind.UPDATE and not command.value:
         # Such an update also sets the TTL of a directory. A comparison without conditions does the
         # same to a file, but fails on a directory.
-        swap = command._replace(kind=CommandKind.COMPARE_AND_SWAP)
-        return replace(plan, command=swap, is_update_of_file=True)
+        plan.command = command._replace(kind=CommandKind.COMPARE_AND_SWAP)
+        plan.is_update_of_file = True
     return plan
 
 
@@ -69,13 +69,13 @@ def directory_error(path: bytes) -> EtcdError:
 def confine_event(plan: WritePlan, event: Event) -> Event:
     """Return the result of a confined write as its client may see it."""
     if plan.is_update_of_file:
-        event = event._replace(action=UPDATE)
+        event = replace(event, action=UPDATE)
     if plan.may_read:
         return event
     if event.prev_node is not None:
-        event = event._replace(prev_node=event.prev_node._replace(value=None))
+        event = replace(event, prev_node=replace(event.prev_node, value=None))
     if event.is_refresh:  # the node has the stored value, which the client did not send
-        event = event._replace(node=event.node._replace(value=None))
+        event = replace(event, node=replace(event.node, value=None))
     return event
 
 
