@@ -5,7 +5,6 @@ import pytest
 from tests.simulation.whole.launch import BROKEN, simulate
 
 MODULES = """
-from etcdpy.base import rosters
 from etcdpy.server.member import other_clusters
 from etcdpy.server.member.other_clusters import OtherClusters
 from etcdpy.server.start import rivals
@@ -16,8 +15,10 @@ async def do_nothing(*_):
 def judge_with(change):
     other_clusters.judge_rivals = lambda found: rivals.judge_rivals(change(found))
 
-def compare_with(change):
-    rivals.find_kinship = lambda one, other: rosters.find_kinship(change(one), change(other))
+def drop_copies(found):
+    own_id = found.own.roster.member_id
+    others = {url: one for url, one in found.neighbours.items() if one.roster.member_id != own_id}
+    return found._replace(neighbours=others)
 """
 #: The scenario, the violation and the code of each mutant.
 MUTANTS = {
@@ -29,7 +30,7 @@ MUTANTS = {
     "a copy passes for its original": (
         "copies_of_one_disk_start_together",
         "have each accepted a write",
-        "compare_with(lambda roster: roster._replace(process_id=''))",
+        "judge_with(drop_copies)",
     ),
     "a member asks only at its start": (
         "stores_with_equal_ids_meet_after_a_partition",
