@@ -405,8 +405,10 @@ class Driver:
 
     def _do(self, action: Action) -> None:
         if isinstance(action, Apply):
-            index, rejected, is_blocked = self._applier.apply(action.entries)
-            for following in self._pump.applied(index, rejected, is_blocked):
+            applied = self._applier.apply(action.entries)
+            for following in self._pump.applied(
+                applied.index, applied.rejected, applied.is_blocked
+            ):
                 self._do(following)
         elif isinstance(action, ReleaseReads):
             self._reads.release(action.tokens, self._core.state.log.applied)
@@ -422,12 +424,13 @@ class Driver:
         storage = self._storage
         self._writing = action
         assert writer is not None
-        begin = partial(storage.begin_write, *action)
+        begin = partial(storage.begin_write, action.hard_state, action.entries)
         has_started = False
         if writer.may_flush():
             has_started = writer.flush(begin, self._flushed)
         if not has_started:
-            writer.submit(partial(storage.write, *action), self._written)
+            write = partial(storage.write, action.hard_state, action.entries)
+            writer.submit(write, self._written)
 
     def _install(self, action: Install, rest: list[Action]) -> None:
         assert self._writer is not None
@@ -455,7 +458,7 @@ class Driver:
     def _finish_write(self) -> None:
         written, self._writing = self._writing, None
         if isinstance(written, Persist):
-            self._storage.mark_persisted(*written)
+            self._storage.mark_persisted(written.hard_state, written.entries)
             self._persisted()  # the batch's other actions ran during the write
         else:
             assert isinstance(written, Install)

@@ -26,6 +26,7 @@ Apply had applied more entries.
 """
 
 from collections.abc import Collection, Sequence
+from dataclasses import dataclass
 from typing import NamedTuple
 
 from etcdpy.consensus.core import Raft, Ready
@@ -76,11 +77,16 @@ class Install(NamedTuple):
     meta: SnapshotMeta
 
 
-class Persist(NamedTuple):
+@dataclass(slots=True, init=False)
+class Persist:
     """Start writing and syncing one WAL frame, then add its entries to the in-memory log."""
 
     hard_state: HardState | None  # None if unchanged
     entries: Sequence[Entry]
+
+    def __init__(self, hard_state: HardState | None, entries: Sequence[Entry]) -> None:
+        self.hard_state = hard_state
+        self.entries = entries
 
 
 class SendAfterPersist:

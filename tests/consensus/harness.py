@@ -257,8 +257,8 @@ class Member:
         if isinstance(action, (SendNow, SendAfterPersist)):
             self.sent += action.messages
         elif isinstance(action, Persist):
-            self.storage.write(*action)
-            self.storage.mark_persisted(*action)
+            self.storage.write(action.hard_state, action.entries)
+            self.storage.mark_persisted(action.hard_state, action.entries)
         elif isinstance(action, Install):
             self.storage.install(*action)
             self.storage.term_starts = self.state.log.terms.newest(action.meta.index)

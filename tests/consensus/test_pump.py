@@ -235,7 +235,7 @@ def test_a_lone_member_has_no_work_left_after_applying_a_proposal() -> None:
     pump = cluster[1].pump
     (persist,) = pump.begin(Batch(proposals=[b"a"]))
     assert isinstance(persist, Persist)
-    cluster[1].storage.mark_persisted(*persist)
+    cluster[1].storage.mark_persisted(persist.hard_state, persist.entries)
     (apply,) = pump.persisted()
     assert isinstance(apply, Apply)
     pump.applied(apply.entries[-1].index)
