@@ -36,14 +36,19 @@ def test_a_saved_run_is_read_back_unchanged(tmp_path: Path) -> None:
     assert path.read_text().count("\n") > len(RUN.rows)  # one line per row keeps diffs readable
 
 
-def test_the_size_table_has_a_column_for_each_size_and_server() -> None:
-    small = run_of(Row("1,000 keys: load", "s", {"etcdpy": [1]}), build=PURE)
-    failed = Row("ten-million: did not finish", "errors", {"etcdpy": [1]})
-    large = run_of(row("10,000 keys: load", "s", 9, 8), failed)
-    assert size_table.table([small, large]).splitlines()[:4] == [
-        "| Step (etcdpy 1.2.3 on a processor) "
-        "| Compiled, 10,000 keys | etcd, 10,000 keys | Pure Python, 1,000 keys |",
-        "|---|---|---|---|",
-        "| Load, s | 9 | 8 | 1 |",
-        "| Load: longest pause, ms | – | – | – |",
+def test_the_size_table_has_only_the_recovery_times() -> None:
+    run = run_of(
+        Row("10,000,000 keys: load", "s", {"etcdpy": [9]}),
+        Row("10,000,000 keys: restart", "s to first read", {"etcdpy": [1]}),
+        Row("10,000,000 keys: backup", "s", {"etcdpy": [2]}),
+        Row("10,000,000 keys: repair", "s", {"etcdpy": [3]}),
+        Row("10,000,000 keys: repair, HashKV on both", "s", {"etcdpy": [4]}),
+    )
+    assert size_table.table(run).splitlines() == [
+        "| Step (etcdpy 1.2.3, compiled, on a processor) | Time, s |",
+        "|---|---|",
+        "| Restart after `kill -9` | 1 |",
+        "| Backup | 2 |",
+        "| Filling a new member | 3 |",
+        "| HashKV | 4 |",
     ]
