@@ -1,5 +1,6 @@
 #!/bin/bash
 # Runs the manual's loop around `etcdpy install --restart` with a real systemd, SSH, sudo and Ansible, while a curl client must never fail.
+# The section `upgrade` follows the upgrade guide from the previous release, and rolls back. It must lose no write, event, lease or renewed key.
 # See machines.sh for the requirements. The checkout needs its `.venv`, and the host needs ssh.
 #   restart.sh CHECKOUT
 # SECTIONS="..." selects from `every` below. Each section has its own machines, and JOBS of them run side by side.
@@ -140,11 +141,15 @@ section_machines() {
 }
 
 section_upgrade() {
-  local upgrade=$(upgrade_loop $new) rollback=$(rollback_loop $new $old)
+  local upgrade=$(upgrade_loop $new) rollback=$(rollback_loop $new $old) old_commands="export PYTHONPATH=$(previous)"
   provide 1 2 3
-  home "the previous release" "" "PYTHONPATH=$(previous) python -P -m etcdpy init prod $three --backup-url /mnt/etcdpy-backup; $(install_all $three)"
-  serve; home "the new init" "" "etcdpy init prod"
+  home "the previous release" "" "$old_commands; python -P -m etcdpy init prod $three --backup-url /mnt/etcdpy-backup; $(install_all $three)"
+  # The client of `serve` renews a v2 key, and `conclude` checks it.
+  serve
   at_home ". prod/root.sh; python -P $src/tests/deploy/load.py $d/load.stop" >load.log & local load=$!
+  home "nothing needs doing first" "needs no attention"$'\n'checked "$old_commands; $(block 'Does anything need doing first?' 1 guides/upgrade)"
+  home "the snapshot" "Snapshot saved" "$old_commands; $(block '1. Prepare' 1 guides/upgrade)"
+  home "the new init" "" "etcdpy init prod"
   refused "an upgrade" "$upgrade"
   ends "one machine is upgraded" "Restarted 0" "${upgrade/$three/10.0.1.10}"
   # The second machine's build has not moved, so the loop ends there.
