@@ -119,6 +119,8 @@ def test_a_forced_member_never_advises_deleting_its_data(
         a.constants |= NO_LINGER
         with Client(a.start().client_url, timeout=DEADLINE_S) as client:
             client.members.add([b.peer_url], learner=True)
+        # If `b` listed `a`, it could notice that cluster first, and then keep a joiner waiting.
+        b.peers = [f"{b.name}={b.peer_url}"]
         b.launch()
         assert a.wait_exit(DEADLINE_S) == 0
         log = a.wait_for_log("the member has been permanently removed from the cluster")
