@@ -21,7 +21,6 @@ from tests.harness.process import Kind, Member, wait_until
 
 PRELUDE = """
 import ctypes, os, queue, signal, sys, threading, time
-from pathlib import Path
 import etcdpy
 
 url, prefix, how = sys.argv[1:]
@@ -31,6 +30,9 @@ etcdpy.client.view_updater._RESTART_WAIT_S = 60
 def in_child(work):
     # uWSGI calls the C function, so Python runs no fork hooks.
     if not (pid := os.fork() if how == "os" else ctypes.PyDLL(None).fork()):
+        # Otherwise Python itself can crash at a lock, because it still lists the parent's waiting
+        # threads. That is one reason why the manual tells uWSGI's users to turn the hooks on.
+        ctypes.pythonapi._PyParkingLot_AfterFork()
         signal.alarm(60)
         try:
             print(*work(), flush=True)
@@ -39,21 +41,9 @@ def in_child(work):
         os._exit(0)
     os.waitpid(pid, 0)
 
-def are_others_asleep():
-    others = set(os.listdir("/proc/self/task")) - {str(threading.get_native_id())}
-    try:
-        states = [Path(f"/proc/self/task/{one}/status").read_text() for one in others]
-    except OSError:  # a thread has just ended
-        return False
-    return all("(sleeping)" in state for state in states)
-
 def settle():
     # Without the hooks, a child inherits the GIL's state, so no other thread may be waiting for it.
-    # On a busy machine, a thread can still be waiting for a CPU after a pause.
-    quiet_count = 0
-    while quiet_count < 5:
-        time.sleep(0.02)
-        quiet_count = quiet_count + 1 if are_others_asleep() else 0
+    time.sleep(0.1)
     sys.setswitchinterval(100)
 """
 
