@@ -99,11 +99,13 @@ def secure(services: list[HardenedService]) -> tuple[list[dict[str, str]], list[
     authority = Authority(folder)
     pair = authority.issue("member", "member", ips=("127.0.0.1", *(s.address for s in services)))
     client = authority.issue("client", "root")
-    (folder / "backup.key").write_text(secrets.token_hex(32))
+    for name in ("backup.key", "join.token"):
+        (folder / name).write_text(secrets.token_hex(32))
     for path in folder.iterdir():
         shutil.chown(path, services[0].user_id)
     shared = variables("Continuous backup to a directory") | {
         "ETCD_JOIN": ",".join(f"https://{service.address}:2380" for service in services),
+        "ETCD_JOIN_TOKEN_FILE": str(folder / "join.token"),
         "ETCD_CLUSTER_SIZE": str(len(services)),
         "ETCD_BACKUP_URL": str(services[0].volumes[BACKUP]),
         "ETCD_BACKUP_KEY_FILE": str(folder / "backup.key"),
