@@ -34,12 +34,13 @@ class V2:
             retries=False,
             timeout=10,
         )
-        self._endpoints = cycle(endpoints)
+        # With one cycle for both, the watch's retries would keep the writes from a stopping member.
+        self._endpoints = {method: cycle(endpoints) for method in ("GET", "PUT")}
         self._index = self._request("PUT", f"{PREFIX}?dir=true")["node"]["modifiedIndex"]
 
     def _request(self, method, path):
         with suppress(urllib3.exceptions.HTTPError, ValueError):
-            url = f"{next(self._endpoints)}/v2/keys{path}"
+            url = f"{next(self._endpoints[method])}/v2/keys{path}"
             return json.loads(self._pool.request(method, url).data)
         return {}
 
