@@ -46,8 +46,8 @@ soak-fuzzers: $(PROGRAMS)/go/bin/go
 	$(SOAK_PYTHON) -m tests.fuzz --seed $(FIRST_SEED) --time 1200
 	export PATH="$(abspath $(PROGRAMS))/go/bin:$$PATH"; ETCDPY_SOAK_S=60 $(SOAK_TESTS) $(CERTIFICATE_FUZZER)
 
-soak-acceptance:
-	$(WITH_PROGRAMS) $(MAKE) acceptance ARGS='--strict-skips=release $(ARGS)'
+soak-acceptance: $(ACCEPT_STAMP)
+	$(SOAK_PYTHON) -m pytest --strict-skips=release -m acceptance tests/acceptance $(ARGS)
 
 # CI has pure Python on the oldest version, and compares with etcd 3.5.
 soak-versions:
