@@ -55,7 +55,7 @@ CAUSES = (
     Cause(
         "small writes",
         "Each write passes through Raft and the state machine in Python.",
-        r"PUT|Put|swap|v2: .* keys: load",
+        r"PUT|Put|swap|Refresh|then delete|v2: .* keys: load",
     ),
     Cause("other results", "These have no common cause.", ""),
 )

@@ -74,11 +74,7 @@ EMBEDDED: Selection = {
     ("start in Python: further Server", "cpu ms"): "Start of a further `Server`",
     ("start in Python: empty store for the next test", "ms"): "The `etcd` fixture, between tests",
 }
-V2_CLIENTS: Selection = {
-    **{(str(case), "req/s"): case.name for case in v2_clients.CASES},
-    # Only the stored run of 2.1.0 has this case. Delete it when the figures are renewed.
-    ("Compare-and-swap, or refresh, 64 conn", "req/s"): "Compare-and-swap, or refresh",
-}
+V2_CLIENTS: Selection = {(str(case), "req/s"): case.name for case in v2_clients.CASES}
 #: By the name of their block.
 SELECTIONS: dict[str, Selection] = {
     "readme": README,
