@@ -1,6 +1,6 @@
 """The version of etcdpy, and the etcd versions that it reports."""
 
-__version__ = "2.2.0.dev5"
+__version__ = "2.2.0"
 
 #: The etcd version that clients see, unless `--reported-version` overrides it.
 ETCD_VERSION = "3.7.1"
