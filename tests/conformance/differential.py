@@ -68,6 +68,10 @@ class Reply(NamedTuple):
 class Stream(Wire):
     """A connection whose responses are read as `Reply`s."""
 
+    def open_watch(self, target: bytes) -> Reply:
+        self.sock.sendall(Request("GET", target).encode())
+        return self.read("GET", is_watch=True)
+
     def read(self, method: str, *, is_watch: bool = False) -> Reply:
         """Read one response, or only the head of a watch that stays open.
 
@@ -392,12 +396,13 @@ class Comparer:
 
     def _open(self, step: Open) -> None:
         both = Both(step, [Stream(member.client_port) for member in self._members])
-        clean_target = corrections.with_single_slashes(step.target)
-        targets = (step.target, corrections.without_quorum(clean_target))
-        for stream, target in zip(both.streams, targets, strict=True):
-            stream.sock.sendall(Request("GET", target).encode())
-            both.replies.append(stream.read("GET", is_watch=True))
-        ours, theirs = both.replies
+        our_stream, their_stream = both.streams
+        ours = our_stream.open_watch(step.target)
+        their_target = corrections.with_single_slashes(step.target)
+        if ours.status != 301:  # a redirect repeats the query
+            their_target = corrections.without_quorum(their_target)
+        theirs = their_stream.open_watch(their_target)
+        both.replies.extend([ours, theirs])
         if theirs.body == corrections.NOT_FOUND.encode():
             both.replies[1] = Reply(
                 corrections.with_hint(theirs.head), corrections.with_hint(theirs.body)
